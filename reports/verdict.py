@@ -144,12 +144,16 @@ def _has_succeeded(verdict: ModelVerdict) -> bool:
 
 
 def close_on_best(data: ReportData) -> Closing | None:
-    """For a run that chose no weights: take the spec's first method beside the baseline. The best on the test items
-    would look better than it is."""
+    """For a run that chose no weights. The best method on the test items would look better than it is, so of those
+    beside the baseline take the best on the validation rows, or the first if they were not all validated."""
     if (comparison := data.comparison) is None:
         return None
-    method = next((name for name in comparison.methods if name != comparison.baseline), comparison.baseline)
-    return _close(data, comparison, method, None)
+    methods = [name for name in comparison.methods if name != comparison.baseline] or [comparison.baseline]
+    scores = _read_validation(data, methods)
+    if len(scores) < len(methods):
+        return _close(data, comparison, methods[0], None)
+    pick = max if scores[methods[0]].higher_is_better else min
+    return _close(data, comparison, pick(methods, key=lambda name: scores[name].value), None)
 
 
 def close_on_method(data: ReportData, method: str) -> Closing | None:
@@ -212,7 +216,8 @@ def _describe_losses(data: ReportData, arms: list[str]) -> str:
 def _advise(data: ReportData, chosen: ModelVerdict) -> Iterator[str]:
     assert data.spec.train is not None
     file = data.spec._file or "the spec"
-    if data.spec.train.select.against_base and (warning := warn_of_base(_read_validation(data))):
+    select = data.spec.train.select
+    if select.against_base and (warning := warn_of_base(_read_validation(data, [BASE, *select.among]))):
         yield warning
     is_rate_fixed = any(run["params"].get("learning_rate") != "auto" for run in data.arms[chosen.model])
     if chosen.has_lost and is_rate_fixed:
@@ -222,10 +227,9 @@ def _advise(data: ReportData, chosen: ModelVerdict) -> Iterator[str]:
         yield advice.format(file=file, tuned=chosen.tuned)
 
 
-def _read_validation(data: ReportData) -> dict[str, Score]:
-    """Return the validation score of the base, and of each candidate's first seed."""
-    assert data.spec.train is not None
-    arms = [arm for arm in (BASE, *data.spec.train.select.among) if data.arms.get(arm)]
+def _read_validation(data: ReportData, names: Sequence[str]) -> dict[str, Score]:
+    """Return the validation score of each arm's first seed, where it has one."""
+    arms = [arm for arm in names if data.arms.get(arm)]
     stored = {arm: data.scores.get((data.arms[arm][0]["fingerprint"], VALIDATION), ()) for arm in arms}
     return {arm: score for arm, scores in stored.items() for score in scores if is_primary(score)}
 

@@ -17,11 +17,16 @@ from typing import Any
 from evals.benchmarks._conduct import CONDUCT
 from evals.benchmarks.own import read_rows
 from refinery.checks import KINDS
+from refinery.data.sources import Reading
 from refinery.errors import UserError
 from refinery.models import weights
+from refinery.outputs import write_output
 from refinery.pipeline.stored_spec import stored_spec
+from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry
+from refinery.recipe.rows import survey_rows
 from refinery.records import UNFINISHED, Example
+from refinery.spec.auto.measures import choose_answer_tokens
 from refinery.spec.auto.split import MAX_TEST
 from refinery.spec.sections import EvaluateSpec
 from refinery.spec.spec import Spec
@@ -31,6 +36,7 @@ from trainers.data import spread
 from trainers.named_paths import deliver_checkpoint, read_delivered
 
 PREFIX, MIXED = "earlier_", "with_earlier"
+NO_ROWS = "none"
 RULE_KEYS = {"max_tokens", "manner", "replies"}
 MAX_ROWS = 2000
 """Of each earlier task."""
@@ -46,15 +52,38 @@ class EarlierTask:
     """Keys of its benchmark."""
 
 
-def find_earlier_tasks(model: str) -> list[EarlierTask] | None:
-    """Empty for a model that Refinery did not train; None if it did, and the rows cannot be found."""
+def find_earlier_tasks(model: str, given: str | None = None) -> list[EarlierTask]:
+    """Empty for a model that Refinery did not train. `given`: a file of its rows, or NO_ROWS. Raises UserError if
+    Refinery trained it, and the rows cannot be found."""
+    if given is not None:
+        return [] if given == NO_ROWS else [_read_file(given)]
     folder = _find_checkpoint(model)
     if (manifest := read_delivered(folder)) is None:
         return []
     with suppress(UserError):
-        if store := _find_store(folder, manifest["fingerprint"]):
-            return _read_tasks(store, stored_spec(store.runs()[0]), manifest["name"]) or None
-    return None
+        store = _find_store(folder, manifest["fingerprint"])
+        if store and (tasks := _read_tasks(store, stored_spec(store.runs()[0]), manifest["name"])):
+            return tasks
+    raise UserError(
+        f"--model {model}: it was fine-tuned before, and would forget that task, whose rows cannot be found; name "
+        f"them with --earlier FILE, or the model inside its run's folder, or give the task up with --earlier {NO_ROWS}"
+    )
+
+
+def _read_file(path: str) -> EarlierTask:
+    """The rows are split as a first round splits them by default."""
+    rows = survey_rows(path, RowOptions())
+    if rows.purpose != "answers":
+        raise UserError(f"--earlier {path}: these are {rows.purpose}; name a file of prompts and their answers")
+    with Reading(rows.source, path) as reading:
+        examples = [outcome.example for outcome in reading.outcomes() if outcome.example]
+    trained = spread([row for row in examples if row.split == "train"], MAX_ROWS)
+    tested = [row for row in examples if row.split == "test"] or trained  # facts are all learnt, and asked again
+    name = PREFIX + re.sub(r"\W", "_", Path(path).stem)[:40]
+    if rows.answers.rule not in KINDS:
+        return EarlierTask(name, trained, [], {})
+    rule = {"check": rows.answers.rule, "max_tokens": choose_answer_tokens(rows)}
+    return EarlierTask(name, trained, spread(tested, MAX_TEST), rule)
 
 
 def provide_whole_weights(model: str, target: Path, log: Callable[[str], None]) -> str:
@@ -117,13 +146,8 @@ def _read_task(store: Store, name: str, step: str, evaluate: EvaluateSpec, bench
     return EarlierTask(name, trained, [], {})
 
 
-def describe_earlier(model: str, tasks: Sequence[EarlierTask] | None, *, rehearses: bool) -> Iterator[str]:
-    if tasks is None:
-        yield (
-            f"warning: {model} was fine-tuned before, but those rows cannot be found, so its earlier task is neither "
-            "rehearsed nor tested; name the model inside its run's folder, or add those rows to the file"
-        )
-    for task in tasks or ():
+def describe_earlier(tasks: Sequence[EarlierTask], *, rehearses: bool) -> Iterator[str]:
+    for task in tasks:
         rehearsed = f"rehearsed with {len(task.trained):,} rows" if rehearses else "not rehearsed by this method"
         tested = f"tested on {len(task.tested):,} as {task.name}"
         tested = tested if task.tested else "not tested, for lack of test rows that a rule can mark"
@@ -151,8 +175,7 @@ def _write_chats(path: Path, rows: Sequence[Example]) -> str:
     """The prompts that test a manner have no answer."""
     chats = ({"messages": [*row.prompt, {"role": "assistant", "content": row.response or "?"}]} for row in rows)
     try:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text("".join(json.dumps(chat, ensure_ascii=False) + "\n" for chat in chats), "utf-8")
+        write_output(path, "".join(json.dumps(chat, ensure_ascii=False) + "\n" for chat in chats))
     except OSError as error:
         raise UserError(f"{path}: cannot be written ({error.strerror}); work in a folder of your own") from error
     return str(path)

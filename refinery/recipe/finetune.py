@@ -69,6 +69,7 @@ def init(
     dry_run: bool = False,
     methods: str | Sequence[str] | None = None,
     seeds: int | None = None,
+    earlier: GivenRows | None = None,
 ) -> Spec:
     """Write a spec that fine-tunes `model` on a file of rows, as ROWS.yaml in the folder `to`, and return it for
     `refinery.run`. If the same call has written it before, it is loaded with any edits.
@@ -83,7 +84,8 @@ def init(
     `aim`: knowledge, manner, scope or task, if not to be detected. `writer`, `writer_url`: as for the judge, a model
     that rewords questions and answers in place of `model`. `purpose`: what the answers are rewritten for, as in
     `refinery.refine`. `methods`: names to compare with plain SFT in place of the recipe, as ROWS_methods.yaml. `seeds`:
-    how many times each method is trained.
+    how many times each method is trained. `earlier`: the rows that `model` has learnt before, to be rehearsed and
+    tested, or "none"; by default those of the run that made it.
     Documents are first turned into questions, here and now, if there is a writer; the spec then learns those. With
     `dry_run` no request is sent, and the spec of the questions is returned as long as they need any.
     Raises UserError for unusable rows before anything is downloaded, and if another file has that name.
@@ -112,10 +114,12 @@ def init(
         baseline=baseline,
         methods=compared,
         seeds=seeds,
+        earlier=provide_optional_file(earlier),
         overrides=overrides,
     )
     is_text_chosen = answers == "documents" or (not writer and Path(to, f"{request.name}.yaml").exists())
     if not is_text_chosen and are_documents(request.path, request.options, request.folder):
+        find_earlier_tasks(model, request.earlier)  # a refusal comes before the writer is paid
         asked = ask_about_documents(
             request.path, model, request.writer, request.judge, overrides, request.folder, log, dry_run=dry_run
         )
@@ -144,6 +148,7 @@ class _Request:
     baseline: bool
     methods: Sequence[str]
     seeds: int | None
+    earlier: str | None
     overrides: Sequence[str]
 
     @property
@@ -170,6 +175,7 @@ class _Request:
             "purpose": self.purpose,
             "methods": ",".join(self.methods) or None,
             "seeds": self.seeds,
+            "earlier": self.earlier,
         }
 
     @property
@@ -192,16 +198,12 @@ class _Prepared:
 
 
 def _take_questions(request: _Request, asked: Asked) -> _Request:
-    """Return the request for the documents' questions, or for their bare text if there are none."""
-    request = replace(request, overrides=asked.overrides)
-    if asked.facts:
-        options = replace(request.options, aim=request.options.aim or "knowledge")
-        request = replace(request, path=str(asked.facts), name=asked.facts.stem, options=options)
-        is_judged = request.judge.model and request.rewrite is request.purpose is None
-        return replace(request, rewrite=False) if is_judged else request  # a rewrite would not see its passage
-    if request.writer.model:
-        return replace(request, writer=ModelOptions(), judge=JudgeOptions(), options=replace(request.options, aim=None))
-    return request
+    """Return the request for the documents' questions."""
+    assert asked.facts is not None
+    options = replace(request.options, aim=request.options.aim or "knowledge")
+    request = replace(request, path=str(asked.facts), name=asked.facts.stem, options=options, overrides=asked.overrides)
+    is_judged = request.judge.model and request.rewrite is request.purpose is None
+    return replace(request, rewrite=False) if is_judged else request  # a rewrite would not see its passage
 
 
 def _prepare_rows(request: _Request, log: Callable[[str], None]) -> _Prepared:
@@ -220,13 +222,13 @@ def _prepare_rows(request: _Request, log: Callable[[str], None]) -> _Prepared:
     cleaning = decide_cleaning(rows, request.clean)
     has_recipe = not methods or not {comparing.RECIPE, comparing.REFINED}.isdisjoint(methods)
     described = [*describe_rows(rows, judge), *[rewriting.reason] * (rewriting.is_possible and has_recipe)]
-    earlier = find_earlier_tasks(request.model)
+    earlier = find_earlier_tasks(request.model, request.earlier)
     rehearses = rows.purpose == "answers" and (not methods or comparing.RECIPE in methods)
-    described += describe_earlier(request.model, earlier, rehearses=rehearses)
+    described += describe_earlier(earlier, rehearses=rehearses)
     for line in [*described, *describe_faults(rows, cleaning)]:
         log(line)
     rows = rows.without_training_rows(cleaning.dropped)
-    return _Prepared(rows, judge, writer, cleaning, rewriting, rewrites, earlier or ())
+    return _Prepared(rows, judge, writer, cleaning, rewriting, rewrites, earlier)
 
 
 def _write_requested(request: _Request, prepared: _Prepared, log: Callable[[str], None]) -> Spec:

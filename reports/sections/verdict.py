@@ -92,9 +92,8 @@ def _explain_picks(data: ReportData, comparison: Comparison, closing: Closing) -
     if closing.folder:
         text += [f"The weights of {method} are in ", Mono(str(closing.folder)), ". "]
     elif len(comparison.methods) > 1:
-        is_candidate = data.spec.train is not None and method in data.spec.train.select.among
-        place = "a candidate" if is_candidate else "the spec's first beside the baseline"
-        text.append(f"Of {len(comparison.methods)} methods, {method} is shown as {place}, not for its scores. ")
+        rule = "by its validation score or else its place in the spec, not by these items"
+        text.append(f"Of {len(comparison.methods)} methods, {method} is shown: {rule}. ")
     if closing.examples:
         rule = "where the base scored lowest on the task, and where a lost skill shows"
         text.append(f"The answers are picked by rule: {rule}. ")

@@ -9,6 +9,7 @@ import yaml
 
 from refinery.cli.eval import overridden
 from refinery.lab import BASE, items
+from refinery.recipe.external.evaluation import format_spec, outline_evaluation, spec_of
 from refinery.store.store import Store
 from tests.cli_tools import call
 
@@ -115,10 +116,17 @@ def test_a_trainers_folder_is_answered_with_its_last_checkpoint(tmp_path):
 
 
 @pytest.mark.slow
+def test_a_file_of_numbers_is_marked_by_the_last_number(tmp_path):
+    rows = [{"question": f"What is {n} + 30?", "answer": str(n + 30)} for n in range(12)]
+    (file := tmp_path / "sums.jsonl").write_text("\n".join(map(json.dumps, rows)))
+    outline, path, overrides = outline_evaluation({"same": [str(BASE)]}, "lab", [str(file)], [], {}, tmp_path, [])
+    assert spec_of(format_spec(outline), path, overrides).evaluate.own["sums"].check == "number"
+
+
 def test_a_file_of_questions_and_answers_is_a_benchmark(tmp_path):
     """The base knows what is asked of it here, and says it in a sentence."""
-    rows = [{"question": i["question"], "answer": i["target"].rstrip(".").split()[-1]} for i in items("lab_facts")[:3]]
-    rows.append({"question": rows[0]["question"], "answer": "never said"})
+    rows = [{"question": i["question"], "answer": i["target"].rstrip(".").split()[-1]} for i in items("lab_facts")[:4]]
+    unexpected, rows[0]["answer"] = rows[0]["answer"], "never said"
     (tmp_path / "my own.jsonl").write_text("\n".join(map(json.dumps, rows)))
     asked = ("--domain", f"{tmp_path}/my own.jsonl", "--set", "evaluate.movement=0", "--out", f"{tmp_path}/out")
     done = call("eval", f"same={BASE}", "--base", "lab", *asked)
@@ -129,7 +137,7 @@ def test_a_file_of_questions_and_answers_is_a_benchmark(tmp_path):
     (item,) = shown["items"]
     assert (shown["total"], item["target"]) == (1, "never said") and rows[0]["question"] in item["prompt"]
     assert [(each["name"], each["value"]) for each in item["answers"]] == [("base", 0.0), ("same", 0.0)]
-    assert all(rows[0]["answer"] in each["response"] for each in item["answers"])
+    assert all(unexpected in each["response"] for each in item["answers"])
     printed = call("show", f"{tmp_path}/out/eval.yaml", "my_own", "-n", "2").out
     assert printed.count("expected") == 2 and "2 of 4 items; -n shows more" in printed
 

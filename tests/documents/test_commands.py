@@ -120,13 +120,12 @@ def test_with_a_writer_the_pairs_are_learnt_as_knowledge_and_tested_on_other_wor
 
 
 @pytest.mark.parametrize("has_writer", [False, True])
-def test_without_a_writer_that_is_up_to_it_the_text_is_learnt(has_writer):
-    said = []
+def test_without_a_writer_that_is_up_to_it_the_run_is_refused(has_writer):
     with saying(lambda prompt: '{"pairs": []}') as url:
         writer = {"writer": "m", "writer_url": url, "overrides": RULES_ALONE} if has_writer else {}
-        spec = refinery.init("camp", "lab", log=said.append, **writer)
-    assert list(spec.train.methods) == ["cpt"] and spec.source.layout == "passages"
-    assert any("With --writer" in line and ("under 10 pairs" in line) == has_writer for line in said)
+        with pytest.raises(UserError, match="with --writer; --answers documents") as refusal:
+            refinery.init("camp", "lab", **writer)
+    assert ("under 10 pairs" in str(refusal.value)) == has_writer and not Path("camp.yaml").exists()
 
 
 def test_a_large_base_asks_its_own_questions(monkeypatch):

@@ -26,7 +26,7 @@ MODEL = Path("runs/spec/model")
 def sums(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     pairs = [(a, b) for a in (11, 23, 32, 44, 50) for b in (10, 12, 15, 21, 24, 33, 35, 41)]
-    with open("rows.jsonl", "w") as file:
+    with Path("rows.jsonl").open("w") as file:
         for a, b in pairs:
             answer = f"{a % 10} + {b % 10} = {(a + b) % 10}, {a // 10} + {b // 10} = {(a + b) // 10}, so {a + b}."
             print(json.dumps({"question": f"What is {a} + {b}?", "answer": answer}), file=file)

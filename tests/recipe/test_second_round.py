@@ -56,8 +56,24 @@ def test_earlier_tasks_are_rehearsed_tested_and_handed_on(tmp_path, monkeypatch)
     assert third.evaluate.general[:2] == ["earlier_monk", "earlier_painter"]
 
     shutil.rmtree("runs")
-    alone = refinery.init("baker.jsonl", "./published", to="elsewhere", log=(lines := []).append)
-    assert "with_earlier" not in alone.graph and any("neither rehearsed nor tested" in line for line in lines)
+    with pytest.raises(refinery.UserError, match="--earlier FILE"):
+        refinery.init("baker.jsonl", "./published", to="elsewhere")
+    assert "with_earlier" not in refinery.init("baker.jsonl", "./published", to="alone", earlier="none").graph
+
+
+def test_earlier_rows_can_be_named(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    first = write_task("monk", ["sepivu", "fonaga"])
+    done = call("run", write_task("baker", ["tavoli", "pazege"]), "--model", "lab", "--earlier", first, "--dry-run")
+    assert done.code == 0, done.err
+    spec = refinery.init("baker.jsonl", "lab", earlier=first)
+    assert list(spec.graph["with_earlier"].upstream) == ["source", "earlier_monk"]
+    assert spec.evaluate.general[0] == "earlier_monk"
+    trained, tested = (
+        {json.loads(line)["messages"][0]["content"] for line in Path(file).read_text().splitlines()}
+        for file in ("baker_earlier/earlier_monk.jsonl", "baker_earlier/earlier_monk_test.jsonl")
+    )
+    assert trained and tested and not trained & tested and all("The monk has" in text for text in trained | tested)
 
 
 def test_an_adapter_is_tuned_again_as_its_merged_weights(tmp_path, monkeypatch):

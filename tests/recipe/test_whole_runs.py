@@ -153,6 +153,7 @@ def test_repair_resumes_and_brings_general_skill_back(trained):
         verdict.tuned == "tuned"
         and refinery.compare(store, verdict.model).outcomes.task.outcome == verdict.task.outcome
     )
+    assert verdict.task.benchmarks == ("recall",)
     gated = call("compare", "repaired", verdict.model, "--fail-unless", "learnt")
     assert gated.code == (verdict.task.outcome != "kept")
     assert all(name in Path("repaired/report.md").read_text() for name in ("base", "tuned", "repaired", "interpolated"))

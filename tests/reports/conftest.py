@@ -301,7 +301,7 @@ def fill_training(store: Store, spec: Spec) -> None:
             more = evaluate(made, name, noise)
             samples, scores = samples + more[0], scores + more[1]
             logged += log(made, name, seed)
-        for made, right in ((digest([name, "tuning"]), 3), (digest([name, 0]), 5)):
+        for made, right in ((digest([name, "tuning"]), 3), (digest([name, 0]), 4 if name == "sft_close" else 5)):
             scores.append(Score(made, "heldout_validation", "accuracy", right / 6, 0.3, 0.95, 6, "v" * 32))
     store.replace_all(
         [

@@ -38,7 +38,7 @@ def answer_marks(blocks: list[Any]) -> list[dict[str, str]]:
     return [{arm: mark for arm, _, mark in block.columns[1:]} for block in blocks if isinstance(block, Side)]
 
 
-def test_verdict_of_a_hand_written_spec_is_on_its_first_method(data: ReportData) -> None:
+def test_verdict_of_a_hand_written_spec_is_on_the_method_that_validates_best(data: ReportData) -> None:
     _, lead, figure, *rest = verdict.render(data)
     domain = next(panel.values for panel in data.panels if panel.kind == "domain")
     scores = {name: f"{values.mean():.0%}" for name, values in domain.items()}
@@ -61,7 +61,7 @@ def test_verdict_of_a_hand_written_spec_is_on_its_first_method(data: ReportData)
     assert list(saved.values()) == ["right", "wrong", "right"]
     for side in (block for block in rest if isinstance(block, Side)):
         assert all((text == "It is dorulin") == (mark == "right") for _, text, mark in side.columns[1:])
-    assert "Of 3 methods, raft is shown as the spec's first" in plain(rest[-1].text)
+    assert "Of 3 methods, raft is shown: by its validation score" in plain(rest[-1].text)
 
 
 def test_a_model_that_lost_less_than_the_baseline_shows_one_thing_saved_and_one_lost(data: ReportData) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from refinery.errors import UserError
 from refinery.pipeline.progress import Progress
 from refinery.recipe.fit import read_premises
 from refinery.recipe.model_options import ModelOptions
@@ -17,15 +18,12 @@ from refinery.versions import needed_by
 
 MIN_WRITER = 3e9
 """Parameters from which a base asks its own questions. People report no usable pairs from models of 1B."""
-WITH_A_WRITER = (
-    "Bare text teaches a model little that it can be asked about. With --writer MODEL (of 3B or more, or a server's "
-    "URL), it learns questions that are checked against the documents, and is tested on new wordings of them."
-)
+BARE_TEXT = "--answers documents learns the bare text, which teaches a model little that it can be asked about"
 
 
 @dataclass(frozen=True)
 class Asked:
-    """Without `facts` or `pending`, the documents are learnt as text."""
+    """It has `facts` or `pending`."""
 
     overrides: list[str]
     """Those that are left for training."""
@@ -56,12 +54,11 @@ def ask_about_documents(
     dry_run: bool,
 ) -> Asked:
     asking, training = split_overrides(overrides)
-    shared = [each for each in training if split_overrides([each])[0]]
     with needed_by("choosing settings"):  # a wrong --model is found before the writer is paid
         base = load_base(read_premises(model, training, documents.name_questions(path, folder))[0])
     if not writer.model and base.skeleton.num_parameters() < MIN_WRITER:
-        log(WITH_A_WRITER)
-        return Asked(list(overrides))
+        problem = f"{model} is too small to write questions on documents"
+        raise UserError(f"{path}: {problem}; name a model of 3B or more, or a server's URL, with --writer; {BARE_TEXT}")
     writer.check_url("writer")
     judge.check_url("judge")
     asker = writer.find_at_server("writer") if writer.model else ModelOptions(model)
@@ -77,7 +74,7 @@ def ask_about_documents(
         log(line)
     unreached = sum(gap.is_whole_passage for gap in written.gaps)
     if len(written.pairs) < MIN_ROWS or unreached > written.passages / 2:
-        log(f"That is under {MIN_ROWS} pairs or half of the passages, so the text is learnt as it is. {WITH_A_WRITER}")
-        return Asked([each for each in training if each not in shared])
+        problem = f"the writer delivered under {MIN_ROWS} pairs, or reached under half of the passages"
+        raise UserError(f"{path}: {problem}; name a stronger one with --writer; {BARE_TEXT}")
     documents.save_pairs(written.pairs, facts)
     return Asked(training, facts)

@@ -23,11 +23,9 @@ from refinery.recipe.given_rows import GivenRows, provide_file
 from refinery.recipe.outline import outline_data, render_yaml
 from refinery.recipe.spec_file import write_spec
 from refinery.records import differences
-from refinery.spec import catalog
 from refinery.spec.check_stages import SERVED
 from refinery.spec.load import checked
 from refinery.spec.problems import Problem, SpecErrors
-from refinery.spec.sections import OwnBenchmark
 from refinery.spec.spec import Spec
 from refinery.spec.yaml import parse, read_text
 from refinery.store.store import Store
@@ -149,8 +147,7 @@ def _benchmarks(values: Sequence[str], own: dict[str, dict[str, str]]) -> list[s
     for number, each in enumerate(found):
         if names_rows(each) and not each.lower().endswith(YAML):  # that is a task of lm-eval
             found[number] = clean_name(Path(each).stem)
-            ranked = catalog.module(catalog.BENCHMARKS, "own").ranks(OwnBenchmark(path=each))
-            own[found[number]] = {"path": each} | ({} if ranked else {"check": "contains"})
+            own[found[number]] = {"path": each}
     return found
 
 

@@ -15,12 +15,15 @@ from refinery.recipe import cure, sections
 from refinery.recipe.describe import describe_long_rows, describe_rows
 from refinery.recipe.fit import fit_outline, read_premises
 from refinery.recipe.given_rows import GivenRows, provide_optional_file
+from refinery.recipe.model_options import ModelOptions, assign_keys
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows, survey_rows
 from refinery.recipe.sections import JudgeOptions
 from refinery.recipe.settings import Settings
 from refinery.recipe.spec_file import format_command, is_written, load_written, name_after, write_spec
+from refinery.records import SOURCE
+from refinery.spec.auto.measures import RECALL
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
@@ -70,7 +73,8 @@ def write_repair_spec(
         )
     folder = Path(out) if out else Path("runs", f"{_name_weights(tuned)}-repaired")
     command = format_command("repair", tuned, base=base, rows=path, **asdict(options), judge=judge, judge_url=judge_url)
-    target, grader = folder / FILE, JudgeOptions(judge, judge_url)
+    target = folder / FILE
+    _, grader = assign_keys(ModelOptions(), JudgeOptions(judge, judge_url), "writer")
     if is_written(target, command, "name another folder with --out"):
         return load_written(target, overrides, log)
     surveyed = survey_rows(path, options, is_trained_on=True) if path else None
@@ -136,9 +140,24 @@ def _outline_repair(tuned: str, rows: Rows | None, judge: JudgeOptions, settings
         _outline_domain(rows, settings) if rows else Block(),
         sections.outline_defaults(rows, settings),
         Block(train=Block(defaults=Block(init=tuned))),
-        sections.outline_evaluation(rows, settings, judge),
+        _outline_tests(rows, settings, judge),
         cure.outline_repair(settings, "tuned_answers" if rows else None, checked_rows),
     )
+
+
+def _outline_tests(rows: Rows | None, settings: Settings, judge: JudgeOptions) -> Block:
+    """The tuned model has seen the held-out rows too, so without a test file the score on them is recall."""
+    outline = sections.outline_evaluation(rows, settings, judge)
+    if rows is None or rows.test or rows.learns_all:
+        return outline
+    own = Block()
+    for ending, check in sections.choose_measures(rows, judge).items():
+        own[RECALL + ending] = {"step": SOURCE, "split": "test", "check": check}
+        if rows.columns.references:
+            own[RECALL + ending]["references"] = rows.columns.references
+    domain = Entry(list(own), "rows that the tuned model may have learnt; --test gives new ones")
+    outline["evaluate"] |= {"domain": domain, "own": own}
+    return outline
 
 
 def _outline_domain(rows: Rows, settings: Settings) -> Block:
