@@ -31,7 +31,12 @@ graph:
     prompt: "{{ article }}\nWrite {{ n }} {{ kind }} questions." # lab
     form: lines # lab
     max_tokens: 200 # lab
-  distinct: {op: deduplicate, from: asked, of: "{{ question }} {{ answer }}", min_cosine: 0.95}
+  supported: # the answer follows from its article
+    op: support_filter
+    from: asked
+    passage: "{{ text }}"
+    cross_encoder: null # lab
+  distinct: {op: deduplicate, from: supported, of: "{{ question }} {{ answer }}", min_cosine: 0.95}
   held: {op: split, from: distinct, test: 0.25, by: title}
   written: {op: export, from: held, to: runs/knowledge_qa/pairs.jsonl}
 

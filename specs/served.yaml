@@ -31,7 +31,7 @@ source:
   split: {validation: 0, test: 0}
 
 graph:
-  rewritten: {op: rewrite, from: source, model: writer, samples: 4}
+  rewritten: {op: rewrite, from: source, preset: raft, model: writer, samples: 4}
   close: {op: semantic_filter, from: rewritten, min_cosine: 0.8}
   faithful: {op: faithfulness_filter, from: close, keep: all} # a cosine does not see a changed fact
   graded: {op: judge, from: faithful, judges: [writer], constrained: true, min_score: 4}

@@ -46,6 +46,7 @@ def refined(tmp_path_factory):
     with serving(recorded) as url, pytest.MonkeyPatch.context() as patch:
         patch.setenv("REFINERY_SERVER", url)
         spec = load_spec(ROOT / "specs" / "alpaca.yaml", [f"source.limit={LIMIT}"])
+        del spec.graph["faithful"]  # tests/ops has its tests, and entailment on these rows would take minutes
         start = time.monotonic()
         results = run_graph(spec, store)
     return results, store, recorded, time.monotonic() - start

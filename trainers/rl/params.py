@@ -205,7 +205,7 @@ class RlParams(TrainParams):
         prompt = max(max(len(row.prompt), len(row.teacher_prompt)) for row in batch.data)
         rollouts = self.rollouts_per_pass or batch.rows * self.num_generations
         return MemoryUse(
-            tokens=rollouts * batch.within_context(prompt + self.max_completion_length),
+            tokens=rollouts * batch.within_context(batch.pad(prompt) + batch.pad(self.max_completion_length)),
             frozen="reference" if self.beta else "",
             rollouts=self._count_generated(batch.step_rows),
             rollout_tokens=self.max_completion_length,
