@@ -127,15 +127,12 @@ def test_funnel(refined):
     raw, new, leaks, cosines, _ = expected()
     rows = list(zip(raw, new, leaks, cosines, strict=True))
     assert not [c for *_, leaked, c in rows if abs(c - 0.8) < 1e-5 and not leaked]  # none that rounding could move
-    rewritten, close = Counter(), Counter()
-    for a, b, leaked, c in rows:
+    rewritten = Counter()
+    for a, b, leaked, _ in rows:
         rewritten[("fell_back", leaked) if leaked else ("kept" if a == b else "changed", "ok")] += 1
-        passed = ("kept", "ok") if c >= 0.8 else ("fell_back", "below_threshold")
-        close[("fell_back", "fell_back_earlier") if leaked else passed] += 1
     assert results["rewritten"].counts == rewritten
-    assert results["close"].counts == close
     assert recorded.answered == LIMIT
-    print(f"\n{LIMIT} rows in {seconds:.1f} s: {dict(rewritten)} {dict(close)}")
+    print(f"\n{LIMIT} rows in {seconds:.1f} s: {dict(rewritten)}")
 
 
 def test_rows_and_scores(refined):
@@ -145,6 +142,8 @@ def test_rows_and_scores(refined):
     assert len(outcomes) == LIMIT
     for outcome, a, b, leaked, c in zip(outcomes, raw, new, leaks, cosines, strict=True):
         assert outcome.example.answer.strip() == a
+        if len(a.split()) <= 5:  # not by this cosine alone: tests/ops/test_short_references.py
+            continue
         stays = not leaked and c >= 0.8
         assert outcome.example.response.strip() == (b if stays else a)
         assert outcome.example.fell_back == (not stays)
