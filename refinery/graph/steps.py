@@ -355,6 +355,9 @@ def _without_idle_keys(values: Mapping[str, Any], other: Mapping[str, Any]) -> d
 def has_params(row: Mapping[str, Any], params: BaseModel) -> bool:
     """Whether a stored step or source was made with these parameters."""
     then, now = pair_params(row["params"], params)
+    if then.get("trial") is None:  # a small source has none, and its size is unknown once its file is gone
+        then.pop("trial", None)
+        now.pop("trial", None)
     return then == now
 
 

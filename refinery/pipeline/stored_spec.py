@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from os import PathLike
 from pathlib import Path
 
+from refinery.data.files import absent
 from refinery.errors import UserError
 from refinery.graph.stored_run import stored_spec
 from refinery.spec.load import checked, load_spec
@@ -36,14 +37,22 @@ def opened(path: Path, overrides: Sequence[str] = ()) -> tuple[Store, Spec | Non
 
 
 def _load_for_reading(path: Path, overrides: Sequence[str], *, files: bool) -> Spec:
-    """Keys that only the hub's rows decide get the values of the last run, so that reading needs no download."""
+    """Keys that the rows decide get the values of the last run if the rows are gone, or need a download."""
     spec = load_spec(path, overrides, files=files)
-    if spec._load_with_rows is None or not spec.store_path.exists():
+    if not _lacks_rows(spec) or not spec.store_path.exists():
         return spec
     for run in Store(spec.store_path, read_only=True).runs():
         if run["name"] == spec.name and run["auto_values"]:
             return checked(read(path, overrides), path, overrides, files, run["auto_values"])
     return spec
+
+
+def _lacks_rows(spec: Spec) -> bool:
+    for source in spec.all_sources.values():
+        tables = source.sql.tables.values() if source.sql else ()
+        if source.hub or any(absent(Path(name)) for name in (source.path, *tables) if name):
+            return True
+    return False
 
 
 def resolve_run(run: Store | Spec | Path | str, overrides: Sequence[str] = ()) -> tuple[Store, Spec | None]:

@@ -286,7 +286,7 @@ def test_a_folder_has_the_rows_that_were_held_out_as_on_the_command_line(project
     args = ["export", str(project.file), "parted", "--to", str(project.folder / "again"), "--license", "mit"]
     assert CliRunner().invoke(app, args).exit_code == 0
     made, again = (
-        {path.name: pd.read_parquet(path).to_json() for path in (project.folder / folder / "data").iterdir()}
+        {path.name: pd.read_parquet(path).to_json() for path in (project.folder / folder).glob("data/*.parquet")}
         for folder in ("set", "again")
     )
     assert made == again and set(made) == {"train.parquet", "validation.parquet"}

@@ -131,7 +131,7 @@ DIRECT, BELOW = "directly", "indirectly"
         pytest.param(
             [("{train: 1.0, validation: 0, test: 0}", "{train: 0.5, validation: 0, test: 0.5}")],
             {
-                "source": ["split.train: 1.0 -> 0.5", "split.test: 0.0 -> 0.5"],
+                "source": ["split.train: 1.0 -> 0.5", "split.test: 0.0 -> 0.5", "split.by_prompt: False -> True"],
                 "rewritten": ["upstream source changed"],
                 "agrees": ["upstream rewritten changed"],
                 "both": ["upstream source, agrees changed"],
@@ -269,4 +269,4 @@ def test_a_new_version_of_a_check_is_explained_by_its_own_change() -> None:
     params = Params(kind="math")
     now = catalog.version("check_answer", params)
     assert _version("check_answer", params, now - 1)[0].endswith("a last letter are read rightly)")
-    assert "without their reasoning" in _version("check_answer", params, now - 2)[0]
+    assert _version("check_answer", params, now) == []

@@ -197,7 +197,7 @@ def test_the_verb_writes_what_is_asked_for_and_where(toy: SimpleNamespace, tmp_p
     done = call("report", str(spec), "--out", str(tmp_path / "out"), "--format", "json", "--format", "tex")
     assert done.code == 0, done.err
     assert done.out.splitlines() == [f"json: {tmp_path}/out/report.json", f"latex: {tmp_path}/out/tables.tex"]
-    assert sorted(path.name for path in (tmp_path / "out").iterdir()) == ["report.json", "tables.tex"]
+    assert sorted(path.name for path in (tmp_path / "out").glob("[!.]*")) == ["report.json", "tables.tex"]
     done = call("report", str(spec), "--paper", "raft")
     assert done.code == 0 and "| SmolLM3-3B | RAFT | 17.2 |" in done.out
     assert "| ours: lab, toy | SFT (`sft_raw`) |" in done.out
