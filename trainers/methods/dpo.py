@@ -20,7 +20,7 @@ from trainers import data
 from trainers.data import Prepared, Row
 from trainers.job import Run, TrainJob
 from trainers.memory.use import MemoryUse, MicroBatch
-from trainers.params import FixedSchedule, TrainParams
+from trainers.params import TrainParams
 from trainers.setup import Conditions, Setup
 
 VERSION = 1
@@ -29,8 +29,6 @@ VERSION = 1
 class Params(TrainParams):
     PACKS: ClassVar[bool] = False
 
-    schedule: FixedSchedule = "cosine"
-    """How the learning rate falls after the warm-up."""
     beta: float = Field(0.1, gt=0)
     """How close the model stays to the one before training; τ for ipo."""
     loss: Literal[
@@ -55,7 +53,7 @@ class Params(TrainParams):
         return self
 
     def choose_auto(self, rows: Any) -> dict[str, Any]:
-        return {"turns": "last"}
+        return {"turns": "last", "schedule": "cosine"}
 
     @property
     def rate_factor(self) -> float:
