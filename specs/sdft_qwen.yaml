@@ -15,6 +15,7 @@ train:
   data: source
   seeds: [0, 1, 2]
   tune: {learning_rate: [5e-6, 1e-5, 5e-5]} # the paper's grid, for both methods
+  select: {max_drift: null} # by validation alone, as in the paper
   defaults: {dtype: bfloat16, max_length: 2048, batch_size: 32, epochs: 2}
   methods:
     sft: {method: sft}

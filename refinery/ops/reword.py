@@ -6,6 +6,7 @@ facts are seen equally often: where wordings are lacking, the question's content
 Dialogues and long prompts are only repeated.
 """
 
+import asyncio
 import math
 import random
 from collections import Counter
@@ -21,11 +22,12 @@ from refinery.checks.faithfulness import find_pointer
 from refinery.checks.language import is_english
 from refinery.errors import RowError
 from refinery.models.interface import Reply
+from refinery.models.local import entailment
 from refinery.models.replies import without_thinking
 from refinery.ops._context import Context, settled
 from refinery.ops._row import sampling
 from refinery.ops._table import Table, TableParams, created, derived, kept
-from refinery.ops._variants.intents import IntentMatch, match_intents
+from refinery.ops._variants.intents import IntentMatch, keep_equivalent, match_intents
 from refinery.ops._variants.openings import find_openings
 from refinery.ops._variants.topics import Topics
 from refinery.ops._variants.variants import make_variants
@@ -40,7 +42,7 @@ from refinery.text.words import estimate_words, words
 if TYPE_CHECKING:
     from refinery.spec.auto.survey import Survey
 
-VERSION = 7
+VERSION = 8
 THRESHOLDS = dict.fromkeys(
     ["min_cosine", "min_test_cosine", "min_intent_cosine"], "wordings that were refused are only counted"
 )
@@ -118,8 +120,10 @@ class Params(TableParams):
     min_test_cosine: float = Field(0.7, ge=-1, le=1)
     """The same for a wording that is held out, or the heading of a shipped one."""
     min_intent_cosine: float = Field(0.55, ge=-1, le=1)
-    """Between a row and a common question whose shipped wordings it gets. The nearest one may ask for something else,
-    such as a teachers' discount for a students'; 1 takes none."""
+    """Between a row and a common question whose shipped wordings it gets; 1 takes none."""
+    cross_encoder: EncoderName | None = auto(None)
+    """An entailment model, which must find that the row and a common question ask the same. null borrows no wordings.
+    auto: cross-encoder/nli-deberta-v3-small if there are `variants`."""
     temperature: float = Field(0.9, ge=0)
     top_p: float = Field(0.95, gt=0, le=1)
     top_k: int = Field(0, ge=0)
@@ -139,8 +143,12 @@ class Params(TableParams):
         tokens = (2 if guided else 6) * max(map(estimate_words, questions), default=0)
         # a short fact hangs on a name, which no near word can stand for
         is_faq = rows.aim.name == "knowledge" and rows.kind != "facts" and not rows.is_lab_model
+        variants = self.variants
+        if "variants" in self.list_open_keys():
+            variants = VARIANTS if is_faq and are_english else 0
         return {
-            "variants": VARIANTS if is_faq and are_english else 0,
+            "variants": variants,
+            "cross_encoder": entailment.DEFAULT if variants else None,
             "guided": guided,
             "hold_out": rows.aim.has_facts and not rows.has_other_test,
             "encoder": rows.question_encoder,
@@ -174,7 +182,7 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     asked = [index for index, row in enumerate(rows) if can_reword(row)]
     results = dict(zip(asked, await ctx.map(reword, asked), strict=True))
     topics = await Topics.embed(rows, params.encoder, ctx) if results and params.variants else None
-    matches = await match_intents(topics, results, params.min_intent_cosine) if topics else {}
+    matches = await _match_equivalent(topics, list(results), params, ctx) if topics else {}
     tests = _pick_tests(rows, results, matches, params) if params.hold_out else {}
 
     def is_unlike_test(index: int, text: str) -> bool:
@@ -197,6 +205,16 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
             yield created(_ask_as(row, tests[index], size, "test"), "held_out", {"cosine": cosine})
 
     return chain.from_iterable(map(expand, range(len(rows))))
+
+
+async def _match_equivalent(
+    topics: Topics, indices: Sequence[int], params: Params, ctx: Context
+) -> dict[int, list[IntentMatch]]:
+    if (cross_encoder := params.cross_encoder) is None:
+        return {index: [] for index in indices}
+    near = await match_intents(topics, indices, params.min_intent_cosine)
+    checks = (keep_equivalent(topics.rows[index].question, near[index], cross_encoder, ctx) for index in indices)
+    return dict(zip(indices, await asyncio.gather(*checks), strict=True))
 
 
 def can_reword(row: Example) -> bool:

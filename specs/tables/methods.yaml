@@ -54,7 +54,7 @@ train:
   data: source
   seeds: [0, 1, 2]
   tune: {learning_rate: [2e-4, 4e-4, 8e-4]}
-  select: {check: last_word}
+  select: {check: last_word, max_drift: null} # by validation alone, as in the papers
   gate: off
   defaults: {epochs: 10, batch_size: 16, max_length: 256, max_completion_length: 64, lora: false, probe_every: 1000000, drift_prompts: null}
   methods:

@@ -38,12 +38,14 @@ class BagOfWords(dict):
 
 @pytest.fixture
 def vary(fake, monkeypatch):
-    def vary(rows=(FARE, DOGS), intents=(), written=("",), **params):
+    def vary(rows=(FARE, DOGS), intents=(), written=("",), entailments=lambda *_: (1, 0), **params):
         monkeypatch.setattr("refinery.ops._variants.topics.list_vocabulary", lambda _: [*chain(*AXES)])
         for module in ("_variants.intents", "_variants.variants"):
             monkeypatch.setattr(f"refinery.ops.{module}.read_intents", lambda: (*intents, ELSEWHERE))
         ctx = fake(lambda _, chat, sample: written[sample] if "fare" in str(chat) else "", vectors=BagOfWords())
-        return apply(reword, Rows("faq", rows), ctx=ctx, **{"samples": len(written), "n": 1, "variants": 20} | params)
+        ctx.entailments = entailments
+        keys = {"samples": len(written), "n": 1, "variants": 20, "cross_encoder": "nli"}
+        return apply(reword, Rows("faq", rows), ctx=ctx, **keys | params)
 
     return vary
 
@@ -77,6 +79,17 @@ def test_borrowed_wordings_are_the_nearest_intents_and_about_half_of_the_variant
 )
 def test_an_intent_must_be_near_the_row_and_not_far_behind_its_nearest(vary, intents, row, wording, is_borrowed):
     assert (wording in list_made(vary(intents=intents), row, "borrowed")) == is_borrowed
+
+
+@pytest.mark.parametrize(("forward", "back", "is_borrowed"), [(0.9, 0.9, True), (0.9, 0.1, False), (0.1, 0.9, False)])
+def test_an_intent_must_ask_neither_more_nor_less(vary, forward, back, is_borrowed):
+    entailed = {(DOGS.question, PETS.headings[0]): forward, (PETS.headings[0], DOGS.question): back}
+    outcomes = vary(intents=[PETS], entailments=lambda *pair: (entailed.get(pair, 0), 0))
+    assert bool(list_made(outcomes, DOGS, "borrowed")) == is_borrowed
+
+
+def test_nothing_is_borrowed_unchecked(vary):
+    assert not list_made(vary(intents=[PETS], cross_encoder=None), DOGS, "borrowed")
 
 
 def test_a_cosine_of_one_borrows_nothing(vary):

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import numpy as np
 
+from refinery.ops._context import Context
 from refinery.ops._variants.topics import APOSTROPHES, MIN_LEAD, Topics, list_content_words
 from refinery.text.numbers import all_numbers
 from refinery.text.words import find_words
@@ -21,6 +22,8 @@ FOLDER = Path(__file__).parents[2] / "data" / "prompts" / "intents"
 """A change of these files needs a new VERSION of `reword`."""
 MAX_GAP = 0.2
 """Of an intent's cosine with a row, below that of the row's nearest intent."""
+MIN_ENTAILMENT = 0.8
+"""In both directions. At 0.5, "How much are group classes?" would borrow from "How big are the classes?"."""
 RARE = 10
 """A word that fewer intents have is what its sentence is about."""
 FRAME_WORDS = range(4, 8)
@@ -59,6 +62,20 @@ async def match_intents(topics: Topics, indices: Iterable[int], min_cosine: floa
         return [IntentMatch(intents[place], float(own[place])) for place in sorted(leading, key=lambda at: -own[at])]
 
     return {index: match(index) for index in indices}
+
+
+async def keep_equivalent(
+    question: str, matches: Sequence[IntentMatch], cross_encoder: str, ctx: Context
+) -> list[IntentMatch]:
+    """Return the matches with a heading that follows from the question, and the question from it. A cosine finds the
+    topic alone: it is high between "Can I store wine?" and "Can I bring my own wine?"."""
+    equivalent = []
+    for match in matches:
+        pairs = [pair for heading in match.intent.headings for pair in ((question, heading), (heading, question))]
+        entailments = (await ctx.entail(cross_encoder, pairs))[:, 0].reshape(-1, 2)
+        if entailments.min(axis=1).max() >= MIN_ENTAILMENT:
+            equivalent.append(match)
+    return equivalent
 
 
 def list_frames(intents: Sequence[Intent]) -> list[str]:
