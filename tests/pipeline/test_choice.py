@@ -147,11 +147,19 @@ def test_weigh_needs_among_and_excludes_keep(keys):
         SelectSpec(**keys)
 
 
+def make_spec(train, monkeypatch):
+    """For candidates that have no weights."""
+    monkeypatch.setattr(selection, "directory", str)
+    monkeypatch.setattr(selection, "widen_dtype", lambda settings, *_: settings)
+    base = SimpleNamespace(find_folder=lambda: "base")
+    return SimpleNamespace(train=train, evaluate=None, repairs={}, point=SimpleNamespace(id=""), model_ref=base)
+
+
 @pytest.mark.parametrize("rule", [{"weigh": 1}, {}])
 def test_the_best_method_is_chosen_wherever_it_is_listed(rule, monkeypatch):
     names = ["high", "low", "least"]
     train = SimpleNamespace(select=SelectSpec(among=names, **rule))
-    spec = SimpleNamespace(train=train, evaluate=None, repairs={}, point=SimpleNamespace(id=""))
+    spec = make_spec(train, monkeypatch)
     contest = selection.Selection(spec, SimpleNamespace(store=None), lambda: ["a row"])
     monkeypatch.setattr(selection, "fingerprint", str)
     monkeypatch.setattr(contest, "score", lambda one, **_: Tried(one.point, tried(one.name).domain, GRID[one.name][2]))
@@ -194,7 +202,7 @@ def test_general_skill_is_weighed_unless_drift_and_validation_agree(
         )
 
     train = SimpleNamespace(select=SelectSpec(among=names[::-1], weigh=0.5, max_drift=0.15))
-    spec = SimpleNamespace(train=train, evaluate=None, repairs={}, point=SimpleNamespace(id=""))
+    spec = make_spec(train, monkeypatch)
     contest = selection.Selection(spec, SimpleNamespace(store=None, progress=Progress([].append)), lambda: ["a row"])
     monkeypatch.setattr(selection, "fingerprint", str)
     monkeypatch.setattr(selection, "directory", tmp_path.joinpath)
