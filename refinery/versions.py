@@ -25,7 +25,7 @@ EXTRAS = {
     **dict.fromkeys(("lm_eval", "scipy", "matplotlib"), "eval"),
     **dict.fromkeys(("sentence_transformers", "faiss"), "embed"),
     **dict.fromkeys(("sklearn", "sacrebleu"), "diagnose"),
-    **dict.fromkeys(("math_verify", "regex", "py3langid"), "checks"),
+    **dict.fromkeys(("math_verify", "regex"), "checks"),
     **dict.fromkeys(("datasets", "huggingface_hub", "pandas"), "hub"),
     **dict.fromkeys(("mcp", "anyio"), "mcp"),
     **dict.fromkeys(("mammoth", "pdfplumber", "pdfminer"), "documents"),

@@ -10,7 +10,6 @@ from typing import Any
 
 from evals.benchmarks._prose import measure_prose, score_similarity
 from evals.benchmarks._tasks import Scored, Task, item, ranked, strip_reasoning, written
-from evals.benchmarks.free_writing import require_langid
 from refinery import templates
 from refinery.checks import agrees, forms, key_facts
 from refinery.checks.language import is_english
@@ -76,7 +75,7 @@ def score_any(doc: Mapping[str, Any], text: str) -> dict[str, float]:
 
 
 def check_key_facts(name: str, items: list[dict[str, Any]], settings: EvaluateSpec) -> Task:
-    language = _find_language(name, [f"{each['question']} {each['reference']}" for each in items])
+    language = _find_language([f"{each['question']} {each['reference']}" for each in items])
     common = " ".join(sorted(key_facts.find_common_stems((each["reference"] for each in items), language)))
     items = [each | {"common": common, "language": language} for each in items]
     return written(name, items, score_key_facts, ("acc",), settings, metadata={"version": key_facts.VERSION})
@@ -88,10 +87,9 @@ def score_key_facts(doc: Mapping[str, Any], text: str) -> dict[str, float]:
     return {"acc": float(not all(mistakes))}
 
 
-def _find_language(benchmark: str, texts: Sequence[str]) -> str:
+def _find_language(texts: Sequence[str]) -> str:
     if is_english(texts):
         return "en"
-    require_langid(benchmark)
     import py3langid
 
     return py3langid.classify(" ".join(text[:500] for text in texts[:500]).encode("utf-8", "replace"))[0]

@@ -24,7 +24,6 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, get_args
 
@@ -34,12 +33,10 @@ from evals.benchmarks._tasks import Task, item, written
 from evals.skills.task_forms import find_task_form
 from evals.skills.wording import StockReply, is_gibberish, loops, mark_stock_replies, mentions, without_echo
 from refinery.checks import calls
-from refinery.errors import UserError
 from refinery.ops.language_filter import Params, recognise
 from refinery.spec.sections import EvaluateSpec
 from refinery.text.markdown import ListStyle, find_list_marks, strip_list_marks, strip_markdown
 from refinery.text.words import count
-from refinery.versions import install_command
 
 PROMPTS = Path(__file__).with_suffix(".yaml")
 VERSION = 4
@@ -51,7 +48,6 @@ STOCK_FILTER = [{"name": "none", "filter": [{"function": "custom", "filter_fn": 
 
 
 def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
-    require_langid(name)
     prompts = read_prompts()
     items = [item([{"role": "user", "content": each["ask"]}], "", wants=json.dumps(each)) for each in prompts]
     found = written(name, items, score, ("whole", *DEFECTS), settings, metadata={"version": VERSION})
@@ -59,11 +55,6 @@ def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
     for metric in found["metric_list"]:
         metric["higher_is_better"] = metric["metric"] not in DEFECTS
     return found | {"filter_list": STOCK_FILTER, "reasoning": "allowed"}
-
-
-def require_langid(benchmark: str) -> None:
-    if find_spec("py3langid") is None:
-        raise UserError(f"benchmark {benchmark} needs py3langid: {install_command('eval')}")
 
 
 def read_prompts() -> list[dict[str, Any]]:

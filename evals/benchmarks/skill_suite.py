@@ -115,14 +115,9 @@ def names() -> Sequence[str]:
     return tuple(SKILLS)
 
 
-def libraries(_: Any) -> list[str]:
-    return ["py3langid"]
-
-
 def task(name: str, *, settings: EvaluateSpec, **_: Any) -> Task:
     """`name` may be that of the part for choosing (evals/harness/parts.py)."""
     skill = whole(name)
-    free_writing.require_langid(skill)
     items, max_tokens = _pick_part(skill, settings.skill_items, reserved=name != skill)
     docs = [_doc(skill, each) for each in items]
     built = written(skill, docs, score, ("acc",), settings, metadata={"version": VERSION})

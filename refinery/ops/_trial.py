@@ -5,20 +5,12 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
-from pydantic import BaseModel, Field, SerializeAsAny, model_validator
+from pydantic import Field, model_validator
 
 from refinery.errors import RowError
 from refinery.ops._context import Context, settled
 from refinery.params import OpParams, StepName
 from refinery.records import Example, Outcome
-
-
-class TrialFilter(BaseModel):
-    """One of a trial's steps. Its name and its input are left out, so the rewrite's fingerprint has no cycle."""
-
-    op: str
-    version: int
-    params: SerializeAsAny[BaseModel]
 
 
 class Trial(OpParams):

@@ -8,17 +8,14 @@ texts.
 import re
 from copy import copy
 from functools import lru_cache
-from importlib.util import find_spec
 from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, Field, model_validator
 
-from refinery.checks.language import is_english
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams, candidates_of, sift
 from refinery.records import Example, Outcome, is_question
 from refinery.text.words import words
-from refinery.versions import needed_by
 
 VERSION = 2
 THRESHOLDS = {
@@ -28,8 +25,6 @@ THRESHOLDS = {
 
 SURE_LANGUAGE = 0.8
 """Below this confidence a short text may be taken for one in a related language."""
-TELLING_WORDS = 8
-"""A shorter English text may lack all the words that `is_english` counts."""
 NO_LANGUAGE = "zxx"
 """What the library calls code, numbers and the like."""
 
@@ -70,7 +65,7 @@ class Params(RowParams):
                 f"`languages` includes {', '.join(missing)}, but `among` does not; add {', '.join(missing)} to `among`"
             )
         named = (*self.languages, *self.among)
-        if named and find_spec("py3langid") is not None:
+        if named:
             known = set(_identifier(()).labels) - {NO_LANGUAGE}
             for code in named:
                 if code not in known:
@@ -103,10 +98,6 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     return sift(example, reasons, scores, params.fallback, "unknown_language" if unknown else "ok")
 
 
-def libraries(params: Params) -> list[str]:
-    return ["py3langid"]
-
-
 def _reason(language: str | None, wanted: tuple[str, ...] | None, params: Params) -> str | None:
     if language is None or wanted is None:
         return None if params.unknown == "keep" else "unknown_language"
@@ -114,13 +105,10 @@ def _reason(language: str | None, wanted: tuple[str, ...] | None, params: Params
 
 
 def changes_language(text: str, reference: str) -> bool:
-    """Whether a text is surely in another language than its reference. Without py3langid, only English is told from
-    the rest."""
+    """Whether a text is surely in another language than its reference."""
     said, given = words(text), words(reference)
     if 2 * sum(word in given for word in said) >= len(said):  # most rewrites, so the library is seldom loaded
         return False
-    if find_spec("py3langid") is None:
-        return min(len(said), len(given)) >= TELLING_WORDS and is_english([text]) != is_english([reference])
     params = Params.model_validate({"same_as": "answer", "min_confidence": SURE_LANGUAGE})
     languages = {recognise(each, params)[0] for each in (text, reference)}
     return len(languages - {None}) == 2
@@ -142,6 +130,6 @@ def _identifier(among: tuple[str, ...]) -> Any:
         identifier = copy(_identifier(()))  # reading the model takes a second
         identifier.set_languages([*among])
         return identifier
-    with needed_by("language_filter"):
-        from py3langid.langid import MODEL_FILE, LanguageIdentifier
+    from py3langid.langid import MODEL_FILE, LanguageIdentifier
+
     return LanguageIdentifier.from_model_file(MODEL_FILE, norm_probs=True)

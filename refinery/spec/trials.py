@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 from typing import Any
 
+from pydantic import BaseModel, SerializeAsAny
+
 from refinery.errors import UserError
-from refinery.ops._trial import TrialFilter
 from refinery.spec import catalog
 from refinery.spec.auto.survey import Survey
 from refinery.spec.raw_rows import FILTERS
@@ -17,6 +18,14 @@ MAX_UNTRIED_ROWS = 100
 """A file of this size costs little more than its trial."""
 ENOUGH_ROWS = 2 * MAX_UNTRIED_ROWS
 """That are read to tell; some may be bad."""
+
+
+class TrialFilter(BaseModel):
+    """One of a trial's steps. Its name and its input are left out, so the rewrite's fingerprint has no cycle."""
+
+    op: str
+    version: int
+    params: SerializeAsAny[BaseModel]
 
 
 def link_trials(spec: Spec) -> Iterator[tuple[KeyPath, str]]:

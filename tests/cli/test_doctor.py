@@ -172,7 +172,6 @@ STEPS = {
     "{op: check_answer, from: source, kind: regex, pattern: a}": "regex",
     "{op: self_first, from: source, check: math}": "math_verify",
     "{op: lexical_filter, from: source, banned_patterns: [a]}": "regex",
-    "{op: language_filter, from: source, languages: [en]}": "py3langid",
     "{op: length_filter, from: source, unit: tokens, model: self, max: 9}": "transformers",
     "{op: deduplicate, from: source, min_cosine: 0.95}": "faiss",
     "{op: deduplicate, from: source}": "",

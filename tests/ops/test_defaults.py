@@ -130,7 +130,6 @@ def test_what_a_plain_rewrite_refuses(fake, row, run, answer, text, keys, reason
     assert not outcome.failed
 
 
-def test_english_is_told_from_german_without_the_identifier(monkeypatch):
-    monkeypatch.setattr(language_filter, "find_spec", lambda name: None)
+def test_english_is_told_from_german():
     assert language_filter.changes_language(GERMAN, ENGLISH)
     assert not language_filter.changes_language("You can come from 9 a.m., but not when there is a holiday.", ENGLISH)

@@ -1,8 +1,5 @@
-import sys
-
 import pytest
 
-from refinery.errors import UserError
 from refinery.ops import language_filter
 
 EN = "The clinic opens at nine in the morning and closes at five, on every day but Sunday."
@@ -75,11 +72,3 @@ def test_fewer_languages_make_short_texts_surer():
 def test_parameters_that_make_no_sense(params, message):
     with pytest.raises(ValueError, match=message):
         language_filter.Params(**params)
-
-
-def test_without_the_library(fake, row, run, monkeypatch):
-    language_filter._identifier.cache_clear()
-    monkeypatch.setattr(language_filter, "find_spec", lambda name: None)
-    monkeypatch.setitem(sys.modules, "py3langid.langid", None)
-    with pytest.raises(UserError, match=r'pip install .*\[checks\]"'):
-        run(language_filter, row(response=EN), fake(), languages=["en"])

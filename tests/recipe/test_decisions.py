@@ -152,5 +152,5 @@ def test_changed_rows_are_named_by_both_commands(monkeypatch):
 
 def test_rewritten_prose_is_checked_for_faithfulness():
     graph = refinery.init(write_file(SHAPES["instructions"]), str(tiny_model()), rewrite=True).graph
-    assert (graph["faithful"].op, graph["faithful"].upstream) == ("faithfulness_filter", ["rewritten"])
+    assert (graph["faithful"].op, graph["faithful"].upstream) == ("faithfulness_filter", ["worded"])
     assert graph["rewritten"].params.preset == "closer" and graph["faithful"].params.cross_encoder

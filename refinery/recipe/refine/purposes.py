@@ -3,7 +3,6 @@
 import json
 import re
 from dataclasses import dataclass, replace
-from importlib.util import find_spec
 from typing import Any, get_args
 
 from refinery.checks.faithfulness import Part
@@ -147,7 +146,7 @@ def outline_form_filters(purpose: RewritePurpose) -> dict[str, dict[str, Any]]:
     steps: dict[str, dict[str, Any]] = {}
     if purpose.max_length:
         steps["shorter"] = {"op": "length_filter", "unit": "characters", "max_ratio": purpose.max_length}
-    if purpose.language not in (SAME, ANY) and find_spec("py3langid"):
+    if purpose.language not in (SAME, ANY):
         wanted = {"languages": [purpose.language]}
         steps["in_language"] = {"op": "language_filter", **wanted, "min_confidence": SURE_LANGUAGE}
     return steps
