@@ -64,7 +64,7 @@ def auto(without_rows: Any, **constraints: Any) -> Any:
 
 
 def _show_auto(schema: dict[str, Any]) -> None:
-    described = {key: schema.pop(key) for key in ("title", "description") if key in schema}
+    described: dict[str, Any] = {key: schema.pop(key) for key in ("title", "description") if key in schema}
     schema.pop("default", None)
     choices = schema.pop("anyOf", None) or [dict(schema)]
     schema.clear()

@@ -84,7 +84,7 @@ def close_on_chosen(data: ReportData) -> Closing | None:
         shown = max(candidates, key=lambda row: row["chosen"])["method"]  # else the preferred one
         closing = _close(data, data.comparison, shown, None)
         return closing and replace(closing, advice=[f"{reason[0].upper()}{reason[1:]}."])
-    return choice and _close(data, data.comparison, choice.method, choice.folder)
+    return _close(data, data.comparison, choice.method, choice.folder) if choice else None
 
 
 def explain_withholding(store: Store, spec: Spec, verdicts: Mapping[str, ModelVerdict] | None = None) -> str:

@@ -28,6 +28,7 @@ from refinery.spec.sections import EvaluateSpec
 from refinery.spec.spec import Spec
 from refinery.store.runs import RUNS
 from refinery.store.store import ELSEWHERE, Store
+from reports.verdict import explain_withholding
 from trainers.named_paths import CHOSEN, read_delivered
 
 NARROWEST = 24
@@ -108,6 +109,8 @@ def line_up_run(spec: Spec) -> Lineup:
         raise UserError(f"{spec.name} has no trained model yet; run `{spec.command('run')}` first")
     delivered, point = spec.point_folder / CHOSEN, spec.points[0]
     chosen = next((row["checkpoint"] for row in store.choices(point.id) if row["chosen"]), "")
+    if spec.train and explain_withholding(store, spec):
+        chosen = ""
     plain = [row for row in rows if row["method"] == "sft"]
     control = min(plain, key=lambda row: (_trains_on(spec, row["name"]) != "source", row["seed"]), default=None)
     base = str(weights.folder(spec.model, spec.revision, fetch=True))

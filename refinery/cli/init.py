@@ -107,6 +107,7 @@ def init(
     purpose: options.Purpose = None,
     methods: options.Methods = None,
     seeds: options.Seeds = None,
+    earlier: options.EarlierRows = None,
 ) -> None:
     about_rows = options.row_options(locals())
     about_rows |= {"to": to} if model else {}

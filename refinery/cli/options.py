@@ -118,6 +118,14 @@ Methods = Annotated[
     ),
 ]
 Seeds = Annotated[int | None, typer.Option("--seeds", min=1, help="Training runs of each method. Default: 1.")]
+EarlierRows = Annotated[
+    str | None,
+    typer.Option(
+        "--earlier",
+        metavar="FILE|none",
+        help="Rows that the model has learnt before, to rehearse and test. Default: those of the run that made it.",
+    ),
+]
 DryRun = Annotated[
     bool, typer.Option("--dry-run", help="Write the spec, print the requests, tokens and cost, and send nothing.")
 ]
@@ -152,7 +160,7 @@ FailUnless = Annotated[
 ROW_OPTIONS = (
     *("test", "answers", "prompt_column", "answer_column", "prompt", "answer", "instruction", "system"),
     *("rewrite", "judge", "judge_url", "baseline", "clean", "aim", "writer", "writer_url", "purpose"),
-    *("methods", "seeds"),
+    *("methods", "seeds", "earlier"),
 )
 
 

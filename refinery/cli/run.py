@@ -27,14 +27,6 @@ SHOWN = 400
 SHOWN_PAIRS = 3
 GLOSSES = {"ratio_high": " (too long beside the original)", "ratio_low": " (too short beside the original)"}
 """For the reasons whose names do not say it."""
-EarlierRows = Annotated[
-    str | None,
-    typer.Option(
-        "--earlier",
-        metavar="FILE|none",
-        help="Rows that the model has learnt before, to rehearse and test. Default: those of the run that made it.",
-    ),
-]
 
 
 def run(
@@ -80,11 +72,9 @@ def run(
     dry_run: options.DryRun = False,
     methods: options.Methods = None,
     seeds: options.Seeds = None,
-    earlier: EarlierRows = None,
+    earlier: options.EarlierRows = None,
 ) -> None:
     about_rows = options.row_options(locals())
-    if earlier is not None:
-        about_rows["earlier"] = earlier
     loaded = options.write_spec_for_rows(spec, model, set_, dry_run=dry_run, **about_rows) or load_spec(spec, set_)
     if dry_run and model and options.waits_for_questions(loaded):
         return _print_dry_run(loaded._file)

@@ -57,7 +57,7 @@ class Rows(Survey):
     def _state_findings(self) -> dict[str, str]:
         """Return `answers` and `aim` where the rows alone would not give them: an option, the columns' names or a test
         file has a say."""
-        stated = {}
+        stated: dict[str, str] = {}
         source = self.source.model_copy(update={"answers": "auto", "aim": "auto"})
         alone = Survey(source)
         if self.source.answers != "auto":

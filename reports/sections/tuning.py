@@ -17,7 +17,8 @@ _BOTH = (
     "Settings were chosen with the first seed, over the same grid for every method: of the settings {near} the best "
     "validation accuracy, the one that keeps most general skill, which was measured on items that no other score has."
 )
-_FLOOR = "Settings that change it by less than {} points were skipped if there were others."
+_DRIFT = "Of settings that validate alike, those with a drift above {:g} were passed over."
+_FLOOR = "Settings that change it by less than {} points were skipped."
 _BEST = (
     "A chosen score is the best of several and therefore slightly optimistic; the comparison above uses other items."
 )
@@ -45,8 +46,10 @@ def _losses(data: ReportData) -> Table:
 
 def _rule(data: ReportData) -> str:
     select = data.spec.train.select if data.spec.train else None
-    if select is None or not select.keep:
+    if select is None:
         return _ALONE
+    if not select.keep:
+        return f"{_ALONE} {_DRIFT.format(select.max_drift)}" if select.max_drift else _ALONE
     both = _BOTH.format(near=f"within {100 * select.within:g} points of" if select.within else "inside the interval of")
     return both if select.floor is None else f"{both} {_FLOOR.format(numbers.points(select.floor))}"
 

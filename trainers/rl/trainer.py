@@ -1,9 +1,10 @@
 """TRL's GRPOTrainer on prompts that are token ids already, with one reward that sees whole groups.
 
-    loss = -(1/N) Σ min(ρ A, clip(ρ, 1 - ε, 1 + ε_high) A) + β · k3,      A = (r - mean r) / (std r + 1e-4)
+    loss = -(1/N) Σ min(ρ A, clip(ρ, 1 - ε, 1 + ε_high) A) + β · ρ · k3,    A = (r - mean r) / (std r + 1e-4)
 
 over tokens. N depends on `loss_type`, ρ is the ratio of a token's current probability to its sampling probability, r
-are the rewards of one prompt's rollouts, and k3 = exp(d) - d - 1 with d = log p_ref - log p. All of this is TRL's.
+are the rewards of one prompt's rollouts, and k3 = exp(d) - d - 1 with d = log p_ref - log p. The factor ρ on k3
+makes its gradient that of the reverse KL. All of this is TRL's.
 
 One process generates and judges all rollouts of a prompt, so a reward may compare them with one another. Rewards are
 rounded to 2^-16, so that the float32 mean of equal rewards is exact and their group has zero variance.
@@ -226,6 +227,7 @@ def _config(run: Run, limit: int) -> GRPOConfig:
         steps_per_generation=params.steps_per_generation * given["gradient_accumulation_steps"],
         epsilon_high=params.epsilon_high or params.epsilon,  # for cispo, TRL has another default
         max_completion_length=limit,
+        use_bias_correction_kl=True,  # as in the formula above, whatever TRL's default becomes
         disable_dropout=True,
         trust_remote_code=run.job.trust_remote_code,
     )

@@ -101,7 +101,9 @@ def take_amendments(data: dict[str, Any]) -> dict[str, dict[str, Any]]:
     amendments = {}
     for part, (names, defining_keys) in parts.items():
         entries = data.get(part)
-        for name in names if isinstance(entries, dict) else ():
+        if not isinstance(entries, dict):
+            continue
+        for name in names:
             if isinstance(entries.get(name), dict) and defining_keys.isdisjoint(entries[name]):
                 amendments[name] = entries.pop(name)
     return amendments
