@@ -8,6 +8,7 @@ choices, and finished answers cost no more compute. Results match lm-eval's up t
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import cached_property, partial
+from statistics import median_low
 from typing import Any
 
 import numpy as np
@@ -20,8 +21,8 @@ from evals.harness.greedy import decode_stream
 from refinery.models.interface import Sampling
 from refinery.models.local import decoding, fast_paths
 from refinery.models.local.devices import is_out_of_memory, release_memory
-from refinery.models.local.dimensions import count_cache_room
-from refinery.models.local.kv_cache import rope_switch
+from refinery.models.local.dimensions import USUAL_TOKENS, count_cache_room
+from refinery.models.local.kv_cache import ROOM, rope_switch
 from refinery.models.local.likelihood import can_score_unpadded, score_unpadded
 from refinery.models.local.meter import report_tokens
 from refinery.models.local.reasoning import decode_reply, hides_markers
@@ -151,11 +152,21 @@ class InProcess(HFLM):
             for index, request in enumerate(requests)
         ]
         answers, checks = [""] * len(rows), [getattr(request, "is_decided", None) for request in requests]
-        for row in decode_stream(self.model, self.tokenizer, rows, partial(self._fit_batch, "generate"), checks):
+        for row in decode_stream(self.model, self.tokenizer, rows, self._limit_stream(rows), checks):
             self._room = row.limit
             answers[row.index] = postprocess_generated_text(self.tok_decode(row.tokens), stops[row.index], None)
             self.cache_hook.add_partial("generate_until", requests[row.index].args, answers[row.index])
         return answers
+
+    def _limit_stream(self, rows: Sequence[decoding.Row]) -> Callable[[int], int]:
+        """Return how many of these rows fit at a width. Every row is padded to the widest, so on a CPU a few long items
+        would take a whole batch past the memory that the run has announced."""
+        fit_batch = partial(self._fit_batch, "generate")
+        if self.device.type != "cpu" or not rows:
+            return fit_batch
+        usual = max(USUAL_TOKENS, median_low(row.full_length for row in rows))
+        budget = int(self.batch_size) * usual
+        return lambda width: min(fit_batch(width), max(1, budget // (width + ROOM)))
 
     def _decodes(self, options: Sequence[Any]) -> bool:
         saved = {key for key in self.model.generation_config.to_diff_dict() if not key.endswith("token_id")} - UNUSED

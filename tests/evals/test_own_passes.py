@@ -118,6 +118,19 @@ def test_the_batch_grows_once_the_long_row_has_ended(monkeypatch, limit, most_ro
     assert max(shapes)[0] in most_rows and max(rows * width for rows, width in shapes) <= budget
 
 
+def test_a_few_long_items_do_not_widen_a_whole_batch(monkeypatch):
+    prompts = [*(f"{number} " + "why " * 40 for number in range(3)), *(f"{number} river" for number in range(16))]
+    asked = [SimpleNamespace(args=(text, {"until": [], "max_gen_toks": 4, "do_sample": False})) for text in prompts]
+    (ours, _), view, tokens = both(batch=8), kv_cache.Layer._view, []
+    expected, longest = ours.generate_until(asked), len(ours.tok_encode(prompts[0]))
+    monkeypatch.setattr("evals.harness.inprocess.USUAL_TOKENS", longest // 2)
+    monkeypatch.setattr(
+        kv_cache.Layer, "_view", lambda layer, rows, end: (tokens.append(rows * end), view(layer, rows, end))
+    )
+    assert ours.generate_until(asked) == expected
+    assert max(tokens) <= 8 * (longest // 2)
+
+
 @pytest.mark.parametrize(("rows", "width", "is_in_place"), [(2, 3, True), (1, 5, True), (3, 3, False), (1, 6, False)])
 def test_rows_join_a_cache_in_the_slots_that_others_have_left(rows, width, is_in_place):
     old, new, token = torch.randn(4, 2, 5, 3), torch.randn(rows, 2, width, 3), torch.randn(2 + rows, 2, 1, 3)

@@ -12,6 +12,7 @@ from refinery.models.encoder import DEFAULT as ENCODER
 from refinery.models.encoder import estimate_encoder_bytes
 from refinery.models.files.reference import ModelRef
 from refinery.models.local.devices import Machine
+from refinery.models.local.dimensions import USUAL_TOKENS
 from refinery.models.local.entailment import DEFAULT as CROSS_ENCODER
 from refinery.params import marked
 from refinery.spec.spec import Spec
@@ -19,9 +20,6 @@ from trainers.memory.check import Pending
 from trainers.memory.fitting import Workload, add_headroom, choose_settings
 from trainers.memory.host import estimate_host
 from trainers.memory.inference import estimate_generation
-
-GENERAL_TOKENS = 512
-"""Of the longest shipped prompt with its answer."""
 
 
 def estimate_peaks(
@@ -50,7 +48,7 @@ def _count_longest(workload: Workload, answer_tokens: int) -> int:
     """Return the tokens of the longest row or general prompt with its answer. `max_length` may be far more."""
     rows = workload.course.prepared.rows
     longest = max(max(row.tokens, len(row.prompt) + answer_tokens) for row in rows)
-    return min(workload.job.params.max_length, max(GENERAL_TOKENS, longest))
+    return max(USUAL_TOKENS, min(workload.job.params.max_length, longest))
 
 
 def estimate_encoders(spec: Spec) -> int:

@@ -7,6 +7,9 @@ from typing import Any
 from refinery.models.local.devices import CACHE_SHARE, find_host_memory
 from refinery.models.tokens import context_of
 
+USUAL_TOKENS = 512
+"""Of a general prompt with its answer. A run's memory is announced for a batch of these, or of its own longest rows."""
+
 
 @dataclass(frozen=True)
 class Dimensions:
