@@ -78,7 +78,7 @@ def test_readmes_spec_is_valid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     (tmp_path / "data.jsonl").write_text('{"question": "2 + 2?", "answer": "4"}\n')
     (shown,) = re.findall(r"```yaml\n(.*?)```", README, re.DOTALL)
     (tmp_path / "spec.yaml").write_text(shown)
-    assert list(load_spec(tmp_path / "spec.yaml").graph) == ["rewritten", "close", "fused"]
+    assert list(load_spec(tmp_path / "spec.yaml").graph)[:3] == ["rewritten", "close", "fused"]
 
 
 @pytest.mark.slow

@@ -15,11 +15,11 @@ SURFACE = {
         diagnose(what,after=None,**options)
         evaluate(weights,base,*,domain=(),general=(),limit=None,out=None,force=False,overrides=(),progress=None)
         export(run,step,to,*,format='',split='',columns=(),pairs=False,min_difference=0.0,license='',point='',
-            overrides=())
+            overrides=(),force=False)
         init(rows,model,*,to='.',test=None,answers=None,prompt_column=None,answer_column=None,
             prompt=None,answer=None,instruction=None,system=None,rewrite=None,judge=None,judge_url=None,
             overrides=(),log=to_stderr,baseline=True,clean=None,aim=None,writer=None,writer_url=None,
-        purpose=None,dry_run=False,methods=None,seeds=None)
+        purpose=None,dry_run=False,methods=None,seeds=None,earlier=None)
         load_plugin(path) load_spec(path,overrides=(),*,files=True) open_store(path) plan(spec)
         refine(rows,model,**options)
         repair(tuned,base,*,rows=None,out=None,progress=None,**options)

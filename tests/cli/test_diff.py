@@ -97,7 +97,7 @@ train:
   methods:
     sft_raw: {method: sft, data: source}
     sft_fused: {method: sft}
-    raft: {method: raft}
+    raft: {method: raft, epochs: 3}
 """
     (ran / "spec.yaml").write_text((ran / "spec.yaml").read_text() + train)
     edited(ran, "rounds: 2", "rounds: 3")
@@ -107,7 +107,7 @@ train:
         "sft_fused": ("runs", "indirectly"),
         "raft": ("runs", "indirectly"),
     }
-    edited(ran, "{method: raft}", "{method: raft, epochs: 1}")
+    edited(ran, "epochs: 3", "epochs: 1")
     methods = {each["name"]: each for each in call("diff", "spec.yaml", "new.yaml", "--json").json["methods"]}
     assert {name: each["what"] for name, each in methods.items()} == {
         "sft_raw": "stands",

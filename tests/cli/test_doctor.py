@@ -175,9 +175,13 @@ STEPS = {
     "{op: length_filter, from: source, unit: tokens, model: self, max: 9}": "transformers",
     "{op: deduplicate, from: source, min_cosine: 0.95}": "faiss",
     "{op: deduplicate, from: source}": "",
-    "{op: check_answer, from: source}": "",
+    "{op: check_answer, from: source, kind: exact}": "",
 }
-METHODS = {"{method: grpo, check: math}": "math_verify", "{method: grpo, format: a}": "regex", "{method: sft}": ""}
+METHODS = {
+    "{method: grpo, check: math}": "math_verify",
+    "{method: grpo, check: exact, format: a}": "regex",
+    "{method: sft}": "",
+}
 
 
 def libraries(folder, text):

@@ -7,6 +7,7 @@ import pytest
 
 from refinery.cli import reference
 from refinery.diagnostics import PACKAGE
+from refinery.params import list_auto_fields
 from refinery.spec import catalog
 from refinery.spec.additions import RECORDS, hook_names
 from refinery.spec.spec import Spec
@@ -54,6 +55,8 @@ def test_every_parameter_is_there_with_its_default(package: str) -> None:
             default = row[3].strip()
             if info.is_required():
                 assert default == "required"
+            elif field in list_auto_fields(module.Params):
+                assert default == "`auto`"
             elif isinstance(info.default, bool | int | float):
                 plain = default.strip("`").replace("true", "1").replace("false", "0")
                 assert float(plain) == float(info.default), f"{name}.{field}"

@@ -188,8 +188,10 @@ def test_garbage_fails_the_row(garbage: str) -> None:
     assert reasons(results) == {(reason, passing)} and len(results) == 2
     assert ("turn thinking off" in str(results[0])) == (garbage == "thoughts")
     asked_again = passing or reason == "bad_response"
-    # What the model said is not asked again, but for reasoning that needs more room.
-    assert stats["requests"] == (4 if asked_again or garbage == "thoughts" else 2)
+    if garbage == "thoughts":  # asked again with room, which the second gets at once if the first is back by then
+        assert stats["requests"] in (3, 4)
+    else:
+        assert stats["requests"] == (4 if asked_again else 2)
 
 
 def test_a_prompt_too_long_is_told_apart() -> None:

@@ -284,7 +284,7 @@ def _tokenised(job: JobMaker, rows: list[Example], prompt: str) -> list[Row]:
 
 
 def test_raft_parameters() -> None:
-    defaults = raft.Params()
+    defaults = raft.Params(preset="paper")
     assert (defaults.top_k, defaults.temperature, defaults.tail, defaults.balance_decay) == (512, 1.5, "renorm", 0.9)
     assert (defaults.learning_rate, defaults.epochs, defaults.batch_size, defaults.weight_decay) == (5e-6, 3, 16, 0.01)
     assert raft.Params(balance=0.3).balance == 0.3 and raft.Params(lora=True).lora is not None

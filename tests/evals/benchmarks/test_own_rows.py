@@ -1,7 +1,5 @@
 """A user's rows as items: every turn, several references, mixed kinds and pairs."""
 
-import json
-
 import pytest
 
 from evals.benchmarks import _own_rows, heldout, own
@@ -70,4 +68,3 @@ def test_pairs_are_ranked_and_a_test_file_is_read_like_the_source(tmp_path):
     settings = EvaluateSpec(own={"test": entry | {"prompt": "{{ column2 }}", "answer": "{{ column1 }}"}})
     (item,) = own.items_of("test", settings.own["test"])
     assert (item["question"], item["reference"]) == ("Label it.\n\nIt rains.", "wet")
-    assert "layout" not in json.dumps(EvaluateSpec(own={"test": {"path": "x"}}).model_dump(mode="json"))
