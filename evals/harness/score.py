@@ -29,7 +29,8 @@ from evals.harness.together import KIND, answer_together
 from evals.skills import SKILLS, SUITE
 from refinery.errors import UserError
 from refinery.models.local.devices import is_out_of_memory, release_memory
-from refinery.models.replies import THOUGHTS
+from refinery.models.local.reasoning import find_markers
+from refinery.models.replies import OPENED, THOUGHTS
 from refinery.models.tokens import opens_thoughts
 from refinery.records import Example, Score, digest
 from refinery.spec.sections import EvaluateSpec, SelectSpec
@@ -262,9 +263,6 @@ class _Asked:
             described = fingerprints.describe(tasks, subject, self._settings)
         if parts.whole(benchmark) in self._parted:
             described["items"] = "final" if benchmark == parts.whole(benchmark) else "choosing"
-        if warn and _by_likelihood(tasks) and fingerprints.chats(tasks) and _thinks_first(subject):
-            cure = "take generative benchmarks, or chat_template_kwargs: {enable_thinking: false}"
-            warn(f"warning: {benchmark}: its choices are ranked where {subject.place} would begin to think; {cure}")
         if warn and (limit := self._settings.limit) and len(tasks) > 1:
             items = sum(min(limit, len(task.eval_docs)) for task in tasks.values())
             warn(f"note: {benchmark}: `limit: {limit}` applies to each of its {len(tasks)} tasks: {items:,} items")
@@ -311,13 +309,34 @@ def _list_requests(benchmark: _Benchmark, subject: Subject) -> list[Any]:
     return [request for request in benchmark.requests for _ in range(request.repeats)]
 
 
+@dataclass(frozen=True)
+class _PastThoughts:
+    """An lm-eval model that closes a prompt's reasoning block before it ranks choices, since no answer stands there."""
+
+    lm: Any
+    closing: str
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.lm, name)
+
+    def loglikelihood(self, requests: Sequence[Any]) -> Any:
+        closed = []
+        for request in requests:
+            prompt, choice = request.args
+            ending = self.closing if OPENED.search(prompt) else ""
+            closed.append(replace(request, arguments=(prompt + ending, choice)))
+        return self.lm.loglikelihood(closed)
+
+
 def _run(lm: Any, tasks: dict[str, Any], subject: Subject, settings: EvaluateSpec) -> dict[str, Any]:
     from lm_eval.evaluator import evaluate as lm_evaluate
 
     template = subject.chat_template if fingerprints.chats(tasks) else None
-    with running(tasks, template, template is not None and _thinks_first(subject)):
+    thinks_first = template is not None and _thinks_first(subject)
+    markers = find_markers(subject.tokenizer) if thinks_first else None
+    with running(tasks, template, thinks_first):
         return lm_evaluate(
-            lm,
+            _PastThoughts(lm, markers.closing) if markers else lm,
             {"tasks": tasks},
             limit=settings.limit,
             bootstrap_iters=0,  # intervals are ours

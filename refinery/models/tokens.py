@@ -3,6 +3,7 @@
 import json
 import threading
 from collections.abc import Mapping, Sequence
+from datetime import date
 from typing import Any
 
 from jinja2 import TemplateError
@@ -15,6 +16,9 @@ from refinery.models.settings import ModelSpec
 from refinery.models.weights import folder
 from refinery.records import TEMPLATE_KWARGS, TOOLS, Message
 from refinery.versions import needed_by
+
+FIXED_DATE = {"strftime_now": date(2026, 1, 1).strftime}
+"""Options for a chat template that writes today's date, so that scores of different days have the same prompts."""
 
 
 def context_of(config: Any, *others: Any) -> int | None:

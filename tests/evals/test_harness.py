@@ -1,6 +1,7 @@
 """Scores in the store are lm-eval's own, stand until a setting changes, and no task file runs code unasked."""
 
 import json
+import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -367,6 +368,35 @@ def test_prompts_that_lose_their_beginning_are_counted(
     settings = EvaluateSpec(own={"mine": described}, domain=["mine"], max_tokens=8)
     found = run(store, "mine", settings=settings)[0]
     assert {0, 1} <= set(over) and found.settings["prompts_cut"] == sum(each > 0 for each in over) < len(rows)
+
+
+@pytest.mark.parametrize(
+    ("opening", "expected"),
+    [
+        ("<think>\n", "<think>\n\n</think>\n\n"),
+        ("{{ strftime_now('%d %b %Y') }}", "01 Jan 2026"),
+    ],
+    ids=["think block", "date"],
+)
+def test_choices_are_ranked_where_an_answer_stands_and_alike_on_every_day(
+    store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, opening: str, expected: str
+) -> None:
+    from evals.harness.inprocess import InProcess
+
+    model = shutil.copytree(tiny_model(), tmp_path / "model")
+    turns = "{% for turn in messages %}{{ turn.content }}\n{% endfor %}"
+    (model / "chat_template.jinja").write_text(turns + "{% if add_generation_prompt %}" + opening + "{% endif %}")
+    prompts, ranked = set(), InProcess.loglikelihood
+
+    def rank(lm: Any, requests: list[Any]) -> Any:
+        prompts.update(request.args[0] for request in requests)
+        return ranked(lm, requests)
+
+    monkeypatch.setattr(InProcess, "loglikelihood", rank)
+    (tmp_path / "rows.jsonl").write_text(json.dumps({"q": "Which?", "a": "b", "o": ["b", "c"]}))
+    described = {"path": str(tmp_path / "rows.jsonl"), "prompt": "{{ q }}", "answer": "{{ a }}", "choices": "o"}
+    harness.evaluate("ckpt", str(model), ["mine"], EvaluateSpec(own={"mine": described}, domain=["mine"]), store=store)
+    assert prompts == {f"Which?\n{expected}"}
 
 
 def test_nothing_is_scored_where_a_later_benchmark_cannot_be(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
