@@ -26,7 +26,7 @@ from refinery.models.local.kv_cache import ROOM, rope_switch
 from refinery.models.local.likelihood import can_score_unpadded, score_unpadded
 from refinery.models.local.meter import report_tokens
 from refinery.models.local.reasoning import decode_reply, hides_markers
-from refinery.models.tokens import FIXED_DATE, render_prompt
+from refinery.models.tokens import pin_date, render_prompt
 from refinery.records import Message
 
 AT_ONCE = 1 << 14
@@ -226,7 +226,7 @@ class InProcess(HFLM):
         self, chat_history: list[Message], add_generation_prompt: bool = True, **options: Any
     ) -> str:
         options |= {"add_generation_prompt": add_generation_prompt, "continue_final_message": not add_generation_prompt}
-        return render_prompt(self.tokenizer, chat_history, **FIXED_DATE, **options)
+        return render_prompt(self.tokenizer, chat_history, **pin_date(self.tokenizer) | options)
 
     def about(self, answer: str) -> tuple[bool, int]:
         """Return (truncated, token count) for the answer being passed to the cache hook. Tokens that the batch

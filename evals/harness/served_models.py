@@ -32,7 +32,7 @@ from refinery.models.interface import Reply, Sampling
 from refinery.models.local.reasoning import decode_reply, hides_markers
 from refinery.models.replies import BEGUN
 from refinery.models.settings import ModelSpec, without_address
-from refinery.models.tokens import FIXED_DATE, render_prompt
+from refinery.models.tokens import pin_date, render_prompt
 from refinery.models.vllm import SCORING_SHARE, with_share
 from refinery.models.weights import resolve, shaping
 from refinery.records import Message, digest
@@ -177,7 +177,7 @@ class ServedLM(TemplateLM):
             "add_generation_prompt": add_generation_prompt,
             "continue_final_message": not add_generation_prompt,
         }
-        return render_prompt(self.tokenizer, chat_history, **FIXED_DATE | ending | self.options | options)
+        return render_prompt(self.tokenizer, chat_history, **pin_date(self.tokenizer) | ending | self.options | options)
 
     def tok_encode(self, string: str, add_special_tokens: bool | None = None, **_: Any) -> list[int]:
         """Tokenize like lm-eval's transformers class: text that starts with the prefix token does not get a second

@@ -1,6 +1,7 @@
 """Tokenize prompts, the same way for every backend, and count tokens."""
 
 import json
+import re
 import threading
 from collections.abc import Mapping, Sequence
 from datetime import date
@@ -17,8 +18,8 @@ from refinery.models.weights import folder
 from refinery.records import TEMPLATE_KWARGS, TOOLS, Message
 from refinery.versions import needed_by
 
-FIXED_DATE = {"strftime_now": date(2026, 1, 1).strftime}
-"""Options for a chat template that writes today's date, so that scores of different days have the same prompts."""
+FIXED_DATE = date(2026, 1, 1)
+_TODAY = re.compile(r"""strftime_now\(["']([^"']*)["']\)""")
 
 
 def context_of(config: Any, *others: Any) -> int | None:
@@ -127,6 +128,15 @@ def render_prompt(tokenizer: Any, messages: list[Message], tools: Sequence[Any] 
     if tools and renders_tools(tokenizer, tools):
         return str(render_chat(tokenizer, messages, tokenize=False, tools=list(tools), **options))
     return str(render_chat(tokenizer, with_tools(messages, tools), tokenize=False, **options))
+
+
+def pin_date(tokenizer: Any) -> dict[str, str]:
+    """Return the options with which a chat template writes FIXED_DATE for today's, so that scores of different days
+    have the same prompts. transformers passes a template no function, so its text is changed."""
+    template = tokenizer.chat_template
+    if not isinstance(template, str) or "strftime_now" not in template:
+        return {}
+    return {"chat_template": _TODAY.sub(lambda call: json.dumps(FIXED_DATE.strftime(call[1])), template)}
 
 
 def with_tools(messages: list[Message], tools: Sequence[Any]) -> list[Message]:

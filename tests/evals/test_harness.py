@@ -395,6 +395,7 @@ def test_choices_are_ranked_where_an_answer_stands_and_alike_on_every_day(
     monkeypatch.setattr(InProcess, "loglikelihood", rank)
     (tmp_path / "rows.jsonl").write_text(json.dumps({"q": "Which?", "a": "b", "o": ["b", "c"]}))
     described = {"path": str(tmp_path / "rows.jsonl"), "prompt": "{{ q }}", "answer": "{{ a }}", "choices": "o"}
+    described["chat_template"] = True
     harness.evaluate("ckpt", str(model), ["mine"], EvaluateSpec(own={"mine": described}, domain=["mine"]), store=store)
     assert prompts == {f"Which?\n{expected}"}
 

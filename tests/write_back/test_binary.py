@@ -13,6 +13,7 @@ import openpyxl
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+import xlsxwriter
 from openpyxl.chart import BarChart, Reference
 
 from refinery.data.formats.write_back import choose_suffix, write_back
@@ -171,6 +172,21 @@ def test_a_whole_workbook_keeps_its_chart_and_stored_results() -> None:
     assert openpyxl.load_workbook("b.xlsx").calculation.fullCalcOnLoad
     assert [cell.value for cell in openpyxl.load_workbook("b.xlsx", data_only=True).active[2][1:]] == ["=1+1", 32]
     assert [row.example.answer for row in read_source(SourceSpec(path="b.xlsx"))][:2] == answers
+
+
+def test_a_replaced_answer_leaves_the_workbook_unless_another_cell_shows_it() -> None:
+    rows = [["question", "answer"], ["Who?", "Ada Private"], ["Where?", "At the pier"], ["When?", "Now"]]
+    with xlsxwriter.Workbook("a.xlsx") as book:  # like Excel, it keeps texts in a shared table
+        sheet, places = book.add_worksheet(), book.add_worksheet("Places")
+        for number, row in enumerate(rows):
+            sheet.write_row(number, 0, row)
+        places.write(0, 0, "At the pier")
+        places.hide()
+    assert b"Ada Private" in read_members("a.xlsx")["xl/sharedStrings.xml"]
+    rewrite("a.xlsx", "b.xlsx", ["A guest", "By the water"])
+    assert not any(b"Ada Private" in data for data in read_members("b.xlsx").values())
+    assert read_cells("b.xlsx")[1:] == [("Who?", "A guest"), ("Where?", "By the water"), ("When?", "Now")]
+    assert openpyxl.load_workbook("b.xlsx")["Places"]["A1"].value == "At the pier"
 
 
 def test_a_formula_or_a_merged_cell_is_not_overwritten() -> None:

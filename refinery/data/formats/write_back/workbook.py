@@ -7,6 +7,7 @@ and the rest of the archive is copied.
 import copy
 import csv
 import io
+import itertools
 import re
 import shutil
 import zipfile
@@ -25,13 +26,15 @@ from refinery.data.formats.write_back.splicing import read_pieces, splice_text
 from refinery.errors import UserError, list_some
 from refinery.records import Spool
 
-BOOK = "xl/workbook.xml"
+BOOK, STRINGS = "xl/workbook.xml", "xl/sharedStrings.xml"
 CELL_CHARACTERS = 32_767
 _ROW, _CELL = (re.compile(rf"<((?:\w+:)?){tag}\b([^<>]*?)(?:/>|>(.*?)</\1{tag}>)", re.DOTALL) for tag in ("row", "c"))
 """Groups: the namespace's prefix, the attributes, the content."""
 _REFERENCE = re.compile(r"""\sr=["']([A-Z]*)(\d+)""")
 _STYLE = re.compile(r"""\ss=["']\d+["']""")
 _FORMULA = re.compile(r"<(?:\w+:)?f[\s/>]")
+_STRING = re.compile(rb"<((?:\w+:)?)si\b[^<>]*?(?:/>|>.*?</\1si>)", re.DOTALL)
+_STRING_NUMBER = re.compile(r"""\st=["']s["'][^<>]*>\s*<(?:\w+:)?v>\s*(\d+)""")
 _DIMENSION = re.compile(r"<((?:\w+:)?dimension)\b[^<>]*>(?:</\1>)?")
 _CALCULATION = re.compile(rb"(<(?:\w+:)?calcPr\b)(?![^<>]*fullCalcOnLoad)")
 _NOT_IN_XML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]|_(?=x[0-9A-Fa-f]{4}_)")
@@ -103,12 +106,35 @@ def write_workbook(content: Content, editor: Editor, to: Path) -> list[str]:
             with old.open(info) as given, new.open(copy.copy(info), "w") as written:
                 if info.filename == member:
                     written.writelines(text.encode("utf-8", "surrogateescape") for text in patcher.finish(pieces))
+                elif info.filename == STRINGS and patcher.has_changed:
+                    used = _list_used_strings(old, member, (text for text, _ in pieces))
+                    written.write(_empty_other_strings(given.read(), used))
                 elif info.filename == BOOK and patcher.has_changed:
                     written.write(_CALCULATION.sub(rb'\1 fullCalcOnLoad="1"', given.read()))
                 else:
                     shutil.copyfileobj(given, written)
     note = "formulas keep their old results until a spreadsheet calculates them again"
     return [note] if patcher.has_formulas and patcher.has_changed else []
+
+
+def _list_used_strings(archive: zipfile.ZipFile, edited: str, edited_xml: Iterable[str]) -> set[int]:
+    """Return the numbers of the shared strings that a cell of any sheet still shows."""
+    used = {int(number) for text in edited_xml for number in _STRING_NUMBER.findall(text)}
+    for name in archive.namelist():
+        if name.endswith(".xml") and name not in (edited, STRINGS):
+            with archive.open(name) as file:
+                used.update(int(number) for text, _ in _split_rows(file) for number in _STRING_NUMBER.findall(text))
+    return used
+
+
+def _empty_other_strings(xml: bytes, used: set[int]) -> bytes:
+    """A replaced answer would else stay in the file. Cells name a string by its position, so each keeps its place."""
+    numbers = itertools.count()
+
+    def empty(string: re.Match[bytes]) -> bytes:
+        return string[0] if next(numbers) in used else string.expand(rb"<\1si><\1t/></\1si>")
+
+    return _STRING.sub(empty, xml)
 
 
 class _SheetPatcher:
