@@ -32,7 +32,7 @@ source:
   split: {train: 1.0, validation: 0, test: 0}
 store: STORE
 graph:
-  rewritten: {op: rewrite, from: source, model: writer, prompt: "{{ question }} Rewrite {{ answer }}"}
+  rewritten: {op: rewrite, from: source, model: writer, prompt: "{{ question }} Rewrite {{ answer }}", trial: null}
   agrees: {op: check_answer, from: rewritten, kind: last_word}
   fused:
     op: fuse

@@ -14,7 +14,7 @@ ONCE = {
     "another judge",
     "rewrite's temperature",
     "another model",
-    "another address",
+    "a server that moved",
     "another concurrency and timeout",
     "another spec with the same steps",
 }
@@ -83,7 +83,7 @@ def test_a_change_asks_what_is_new_and_ends_with_the_rows_of_a_fresh_run(result,
 NOTHING = {
     "nothing",
     "rows in another order",
-    "another address",
+    "a server that moved",
     "another concurrency and timeout",
     "another spec with the same steps",
     "a step renamed",

@@ -181,7 +181,7 @@ def test_prose_is_measured_by_loss_and_similarity(tmp_path):
         store = refinery.open_store("prose")
         base = next(row["fingerprint"] for row in store.checkpoints() if row["role"] == "base")
         similar, loss = (store.samples(base, name)[0] for name in ("heldout_similarity", "heldout_loss"))
-        encoder = Encoder(refinery.load_spec("prose.yaml").evaluate.encoder)
+        encoder = Encoder("all-MiniLM-L6-v2")
     first, second = encoder.encode([similar.response, similar.target])
     assert similar.value == pytest.approx(float(first @ second), abs=1e-4)
     model, tokenizer = AutoModelForCausalLM.from_pretrained(BASE), AutoTokenizer.from_pretrained(BASE)

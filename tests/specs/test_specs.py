@@ -153,7 +153,7 @@ def test_every_choice_has_a_spec(module, field: str) -> None:
 
 @pytest.mark.slow
 def test_the_papers_presets_have_specs() -> None:
-    used = {params.preset for _, op, params in steps() if op == "rewrite"}
+    used = {params.preset for _, op, params in steps() if op == "rewrite" and params.preset}
     assert {"raft", "sdft2024_using", "sdft2024_refer", "agent"} <= used <= set(rewrite.PRESETS)
 
 

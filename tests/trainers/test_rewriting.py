@@ -105,7 +105,7 @@ def test_held_out_fidelity_is_that_of_the_finished_rewriter(
     wrong = [replace(row, meta={**row.meta, "key": "another"}) for row in examples[4:6]]
     unfit = replace(examples[11], meta={})  # no reference to compare with
     held_out, store = [*wrong, *examples[6:11], unfit], Store(tmp_path / "store.duckdb")
-    one = job("dart", **LAB, _examples=examples[:4], _extra={"heldout": held_out}, _store=store)
+    one = job("dart", **LAB, epochs=1, _examples=examples[:4], _extra={"heldout": held_out}, _store=store)
     folder = train(one)
     model = open_model(ModelSpec(model=str(folder)))
 

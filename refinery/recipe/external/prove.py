@@ -131,7 +131,7 @@ def _written(spec: Spec, found: Attribution, costs: Path, folder: Path) -> dict[
     evaluate: dict[str, Any] = spec.evaluate.model_dump(mode="json", exclude_unset=True) | {"movement": 0}
     evaluate["domain"] = [name for name in spec.evaluate.domain if not name.startswith("heldout")]  # source-specific
     for name in filter(spec.evaluate.asks_step, spec.evaluate.own):  # the graph is another one too
-        del evaluate["own"][name]
+        evaluate.get("own", {}).pop(name, None)  # one that `auto` added is not among the keys that were set
         for kind in ("domain", "general", "other"):
             evaluate[kind] = [each for each in evaluate.get(kind, ()) if each != name]
     asked = {

@@ -19,6 +19,7 @@ from refinery.recipe.refine.purposes import (
 )
 from refinery.recipe.rows import Rows
 from refinery.recipe.sections import JudgeOptions
+from refinery.spec.trials import MAX_UNTRIED_ROWS
 
 FIRST_STEP, LAST_STEP = "rewritten", "faithful"
 SOLUTIONS = {"gpu": 4, "server": 2}
@@ -69,7 +70,10 @@ def outline_rewording(
 ) -> Block:
     """`data`: the step with the rows. `is_trained_on`: for `run`, which has an encoder at hand, and whose spec for a
     FAQ has a step `reworded` of its own."""
-    steps: Steps = {FIRST_STEP: (_outline_drafts(purpose, writer), "")}
+    drafts = _outline_drafts(purpose, writer)
+    if is_trained_on and rows.count <= MAX_UNTRIED_ROWS:
+        drafts["trial"] = {}  # as in a larger file, a writer that fails leaves the answers, and the run goes on
+    steps: Steps = {FIRST_STEP: (drafts, "")}
     if purpose is IN_A_SENTENCE and rows.answers.rule:
         steps["verified"] = {"op": "check_answer"}, "the sentence gives the row's answer"
         steps[LAST_STEP] = {"op": "grounding_filter", "max_new_words": 1}, "and adds nothing to it"
