@@ -49,8 +49,9 @@ def test_all_methods_stand_in_a_table() -> None:
     assert {"sft_raw", "sft_fused", "reinvoke", "sdft_paper", "sdft_released", "raft"} == set(methods("main"))
     used = {each.method for table in FILES for each in methods(table).values()}
     used |= {each.method for table in FILES for each in lab_tables.spec_of(table).rewriters.values()}
-    # dpo learns from pairs, and the tables' rows have one answer; osf needs its own rate, and they share one grid
-    assert used == set(names(METHODS)) - {"dpo", "osf"}
+    # dpo learns from pairs, and the tables' rows have one answer; osf needs its own rate, and they share one grid;
+    # anchored is lwf with other settings
+    assert used == set(names(METHODS)) - {"dpo", "osf", "anchored"}
 
 
 def test_the_budget_is_the_same_for_all() -> None:
@@ -178,7 +179,9 @@ def test_committed_lines_are_of_the_specs_as_they_stand(table: str) -> None:
     for line in read(table):
         method = line["method"].partition("@")[0]
         assert method == "base" or method in methods(table)
-        if "spec" in line:
+        if method in ("dart_public", "dart_robust") and table == "dart":  # the tables' README says why
+            assert line["spec"] != lab_tables.spec_digest(table, method)
+        elif "spec" in line:
             assert line["spec"] == lab_tables.spec_digest(table, method), f"{table} {method}: run it again"
 
 

@@ -47,13 +47,12 @@ def test_bounds_hold_what_is_then_asked(folder, server):
 
 @pytest.mark.slow
 def test_rows_that_no_step_gets_are_explained(folder):
-    """Where the spec says nothing of a split, its defaults hold rows back."""
     (folder / "rows.jsonl").write_text("".join(f'{{"question": "{n}?", "answer": "{n}"}}\n' for n in range(40)))
     spec = "source: {path: rows.jsonl%s}\ngraph: {short: {op: length_filter, from: source, max: 9}}\n"
-    (folder / "spec.yaml").write_text(spec % "")
+    (folder / "spec.yaml").write_text(spec % "" + "model: lab\ntrain: {methods: {sft: {method: sft}}}\n")
     assert plan()["steps"][1]["rows"] < 40
-    assert "steps get 70% of the rows; split: {train: 1.0} gives them all" in call("plan", "spec.yaml").out
-    (folder / "spec.yaml").write_text(spec % ", split: {train: 1.0}")
+    assert "of the rows are held out for a test; `split: {train: 1.0}` trains on all" in call("plan", "spec.yaml").out
+    (folder / "spec.yaml").write_text(spec % "")
     assert plan()["steps"][1]["rows"] == 40 and "of the rows" not in call("plan", "spec.yaml").out
 
 

@@ -253,6 +253,6 @@ def test_mistakes_are_found_before_anything_runs(more: dict[str, Any], message: 
 def test_a_spec_without_rewriters_says_nothing_of_them() -> None:
     path = write(rewriters={}, graph={})
     public = load_spec(path).public()
-    assert "rewriters" not in public and all("from" not in model for model in public["models"].values())
+    assert "rewriters" not in public and all(model["from"] is None for model in public["models"].values())
     with_one = load_spec(write()).public()
     assert with_one["rewriters"]["writer"]["num_generations"] == 2 and with_one["models"]["writer"]["from"] == "writer"

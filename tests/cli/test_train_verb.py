@@ -254,26 +254,25 @@ def test_earlier_rows_need_stages_and_their_word(tmp_path: Path) -> None:
 def test_a_preset_in_a_grid_or_a_matrix_fills_what_is_not_given(tmp_path: Path) -> None:
     """As that preset does where it stands in the method's own entry."""
     from refinery.pipeline.train import Cells
-    from trainers.methods.sdft import Params
 
     methods = {"sdft": {"method": "sdft", "teacher_ema": 0.5, "lora": {"rank": 4}}}
     split = {"path": "first.jsonl", "split": {"train": 0.6, "validation": 0.4}}
-    wanted = [
-        Params(preset=preset, teacher_ema=0.5, lora={"rank": 4}, batch_size=4, epochs=1, learning_rate=1e-3)
-        for preset in ("paper", "released")
-    ]
-    assert [each.divergence for each in wanted] == ["reverse", "forward"]
+    wanted = []
+    for preset in ("paper", "released"):
+        path = write(tmp_path, {"methods": {"sdft": methods["sdft"] | {"preset": preset}}}, source=split)
+        wanted.append(load_spec(path).train.methods["sdft"].params.model_dump())
+    assert [each["divergence"] for each in wanted] == ["reverse", "forward"]
 
     path = write(tmp_path, {"methods": methods, "tune": {"preset": ["paper", "released"]}}, source=split)
     assert refinery("run", str(path), "--stage", "refine").exit_code == 0
     spec = load_spec(path)
     cells = list(Cells(spec, RunContext(Store(spec.store_path, read_only=True), "", Progress())).tuning("sdft"))
-    assert [cell.jobs[-1].params for cell in cells] == wanted
+    assert [cell.jobs[-1].params.model_dump() for cell in cells] == wanted
     assert [cell.label for cell in cells] == ["sdft preset=paper", "sdft preset=released"]
 
     path = write(tmp_path, {"methods": methods}, matrix={"methods.sdft.preset": ["paper", "released"]})
     points = load_spec(path).points
-    assert [p.spec.train.methods["sdft"].params for p in points if p.spec.train] == wanted
+    assert [p.spec.train.methods["sdft"].params.model_dump() for p in points] == wanted
 
 
 def test_another_models_weights_are_part_of_what_it_taught(tmp_path: Path) -> None:

@@ -25,8 +25,8 @@ CONCURRENCY = 32
 SPEC = """
 name: killed
 models:
-  writer: {backend: openai, model: writer, base_url: "URL", concurrency: 16, retries: 2}
-  judge: {backend: openai, model: judge, base_url: "URL", concurrency: 16, retries: 2}
+  writer: {backend: openai, model: writer, base_url: "URL", provider: mock, concurrency: 16, retries: 2}
+  judge: {backend: openai, model: judge, base_url: "URL", provider: mock, concurrency: 16, retries: 2}
 source:
   path: ROWS
   split: {train: 1.0, validation: 0, test: 0}

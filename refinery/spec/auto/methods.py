@@ -33,6 +33,9 @@ def _choose(resolver: Resolver, method: MethodSpec, rows: TrainingRows) -> dict[
         chosen |= choose_anchoring(params, rows, chosen["batch_size"])
         if getattr(params, "prompts", None) in spec.all_sources:  # its answers are not the base's
             chosen["answers"] = "sampled"
+    for preset in spec.train.tune.get("preset", ()) if spec.train else ():
+        own_keys = params.PRESETS.get(str(preset), ())  # a preset fills only keys that are still open
+        chosen = {key: value for key, value in chosen.items() if key not in own_keys}
     return chosen
 
 
