@@ -55,7 +55,8 @@ def spy(self, *args):
         dtypes.update([self.cache.layers[0].keys.dtype, self.model.lm_head.weight.dtype])
     step(self, *args)
 batch.Batch.step = spy
-params = module(METHODS, "raft").Params(max_steps=2, batch_size=4, max_completion_length=4, save_dtype="float32")
+short = {"max_steps": 2, "batch_size": 4, "max_completion_length": 4}
+params = module(METHODS, "raft").Params(preset="paper", save_dtype="float32", **short)
 folder = train(TrainJob("raft", "raft", params, 0, str(tiny_model()), make_examples(4), "data", Path("out"), "tiny"))
 assert dtypes == {torch.bfloat16}
 trained, base = (load(str(each), "float32")[0].lm_head.weight for each in (folder, tiny_model()))
