@@ -38,7 +38,7 @@ INVENTING = """
 """
 MIXED = """
   said: {{op: rewrite, from: source, on_error: drop, prompt: "say {{{{ question }}}}"}}
-  clean: {{op: deduplicate, from: said, min_cosine: null}}
+  clean: {{op: deduplicate, from: said, of: "{{{{ question }}}}"}}
   again: {{op: rewrite, from: clean, prompt: "again {{{{ question }}}} {{{{ response }}}}"}}
 """
 
@@ -252,7 +252,7 @@ def test_a_row_that_a_table_step_drops_now_leaves_the_later_steps(tmp_path, writ
 
 QUANTILE = """
   said: {{op: rewrite, from: source, on_error: drop, prompt: "say {{{{ question }}}}"}}
-  close: {{op: semantic_filter, from: said, min_quantile: 0.25}}
+  close: {{op: semantic_filter, from: said, min_quantile: 0.25, against: "the answer to it is {{{{ answer }}}}"}}
   again: {{op: rewrite, from: close, prompt: "again {{{{ question }}}} {{{{ response }}}}"}}
 """
 
