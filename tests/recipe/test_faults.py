@@ -64,7 +64,12 @@ MENDED = [row("Is rust a worry?", "Only in a damp shed, so air it."), row("And i
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("clean", "rest"), [(True, MENDED), (None, [*PLANTED.values()][1:]), (False, [*PLANTED.values()])]
+    ("clean", "rest"),
+    [
+        (True, MENDED),
+        (None, [each for kind, each in PLANTED.items() if kind not in ("copies", "leaks")]),
+        (False, [*PLANTED.values()]),
+    ],
 )
 def test_both_methods_learn_the_cured_rows(planted, clean, rest):
     spec = refinery.init(planted, "lab", clean=clean)

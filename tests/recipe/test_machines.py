@@ -85,8 +85,8 @@ def test_one_long_row_does_not_quantise_all():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("overrides", "dtype"), [([], "bfloat16"), (["train.defaults.dtype=auto"], "auto")])
-def test_a_cpu_that_is_faster_in_bfloat16_generates_trains_and_scores_in_it(monkeypatch, overrides, dtype):
+@pytest.mark.parametrize(("overrides", "dtype"), [([], "auto"), (["train.defaults.dtype=bfloat16"], "bfloat16")])
+def test_a_cpu_generates_trains_and_scores_in_bfloat16_only_if_asked(monkeypatch, overrides, dtype):
     monkeypatch.setattr("refinery.recipe.fit.find_machine", lambda: Machine("cpu", 64 * GIB, fast_bfloat16=True))
     spec = refinery.init("rows.jsonl", write_model("Qwen/Qwen2.5-1.5B-Instruct"), overrides=overrides)
     trained = [method.params.dtype for method in spec.train.methods.values()]
