@@ -252,7 +252,7 @@ def test_a_row_that_a_table_step_drops_now_leaves_the_later_steps(tmp_path, writ
 
 QUANTILE = """
   said: {{op: rewrite, from: source, on_error: drop, prompt: "say {{{{ question }}}}"}}
-  close: {{op: semantic_filter, from: said, min_quantile: 0.25, against: "a long reference that ends in {{{{ answer }}}}"}}
+  close: {{op: semantic_filter, from: said, min_quantile: 0.25, against: "a text of six words: {{{{ answer }}}}"}}
   again: {{op: rewrite, from: close, prompt: "again {{{{ question }}}} {{{{ response }}}}"}}
 """
 

@@ -69,7 +69,7 @@ def test_a_rows_own_tokens_are_those_after_the_shared_beginning():
         (labelled(1000), 8, (1, 9), (56, 169)),
         (labelled(8000), 16, (1, 2), (384, 480)),
         (worked(), 8, (1, 4), (24, 72)),
-        ([{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(120)], 8, (1, 3), (34, 101)),
+        ([{"question": f"Where is firm{n}?", "answer": f"Town{n}"} for n in range(120)], 8, (1, 3), (61, 182)),
     ],
 )
 def test_budget_and_anchors_follow_the_rows(rows, batch_size, epochs, anchors):

@@ -626,5 +626,6 @@ def test_shapes_give_specs_that_load():
     names = ["a text file", "pairs in ShareGPT", "SQuAD's answers", "no header, title and text", "a FAQ to be known"]
     for number, shape in enumerate(SHAPES[name] for name in [*names, "reasoning parts, calls and words", "trivia"]):
         write_file(shape)
-        spec = refinery.init(shape.file, "lab", to=str(number), log=lambda _: None, **find_options(shape))
+        options = find_options(shape) | ({"answers": "documents"} if shape.kind == "documents" else {})
+        spec = refinery.init(shape.file, "lab", to=str(number), log=lambda _: None, **options)
         assert ("rewritten" in spec.graph) == shape.rewrites

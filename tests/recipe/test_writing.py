@@ -187,7 +187,7 @@ def test_settings_follow_the_model_and_the_card(tmp_path, monkeypatch):
         monkeypatch.setattr("refinery.recipe.fit.find_machine", lambda: Machine("cuda", gigabytes * 2**30))
         Path("rows.yaml").unlink(missing_ok=True)
         spec = write_repair_spec(model, model, rows=rows) if repairs else refinery.init(rows, model)
-        return spec.train.defaults.get("lora"), spec.train.defaults["learning_rate"]
+        return spec.train.defaults.get("lora"), next(iter(spec.train.methods.values())).params.learning_rate
 
     assert (choose(small, 24), choose(large, 24)) == ((None, "auto"), ({"merge": False}, "auto"))
     assert choose(large, 17)[0] == choose(large, 24, repairs=True)[0] == {"bits": 4, "merge": False}

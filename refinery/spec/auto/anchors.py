@@ -66,8 +66,7 @@ def _count_usual(anchors: Anchors, rows: TrainingRows, batch_size: int) -> int:
 
 def _count_wanted(params: Any, rows: TrainingRows, anchors: Anchors) -> float:
     """Return how many anchors the steps that a run takes at least can use."""
-    epochs = rows.wordings if rows.has_variants else params.min_epochs
-    steps = rows.count * epochs / params.batch_size
+    steps = rows.count * rows.wordings * params.min_epochs / params.batch_size
     per_step = max(params.kl_rows or params.batch_size, _count_usual(anchors, rows, params.batch_size))
     return steps * (1 - params.kl_start) * per_step
 
