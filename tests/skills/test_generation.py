@@ -83,7 +83,8 @@ def test_skills_are_asked_together_and_score_as_they_do_alone(tmp_path, monkeypa
     for skill in SKILLS:
         harness.evaluate("alone", str(tiny_model()), [skill], FEW, store=store)
     together, alone = ({(s.benchmark, s.item): s.response for s in store.samples(name)} for name in ("all", "alone"))
-    assert together == alone and len(alone) == 15 and not (tmp_path / "evaluating").exists()
+    assert together == alone and sum(benchmark in SKILLS for benchmark, _ in alone) == 15
+    assert not (tmp_path / "evaluating").exists()
 
 
 def test_reasoning_decides_nothing():

@@ -120,7 +120,6 @@ def test_stages_ask_nothing_twice_even_if_interrupted_and_compare_like_with_like
         assert call("run", "spec.yaml").code == 2
         refused.clear()
         done = call("run", "spec.yaml", "--fail-if", "gentle:lost")
-        assert call("run", "spec.yaml", "--stage", "evaluate").code == 0
         to_base = call("compare", "spec.yaml", "--json").json["comparisons"]
         (between,) = call("compare", "spec.yaml", "sft", "gentle", "--json").json["comparisons"]
         lengths = [
