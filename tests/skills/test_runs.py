@@ -226,7 +226,7 @@ def test_eval_without_a_benchmark_runs_the_suite(tmp_path):
     assert done.code == 2 and "No skill is testable" in done.out, "random weights have nothing to lose"
 
 
-def test_eval_repeated_in_its_folder_keeps_its_items(tmp_path, monkeypatch):
+def test_eval_repeated_in_its_folder_takes_other_items_only_by_force(tmp_path, monkeypatch):
     asked = []
 
     def stop(spec, *_):
@@ -237,7 +237,7 @@ def test_eval_repeated_in_its_folder_keeps_its_items(tmp_path, monkeypatch):
     with working_in(tmp_path):
         for options in (["--set", "evaluate.skill_items=few"], [], ["--force"]):
             call("eval", f"same={tiny_model()}", "--base", str(tiny_model()), *options)
-    assert asked == ["few", "few", "staged"]
+    assert asked == ["few", "staged"]
 
 
 @pytest.mark.parametrize(
