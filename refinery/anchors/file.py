@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
-from refinery.outputs import write_output
 
 FORMAT = "refinery anchors 1"
 COMMAND = "refinery anchors --model BASE --to anchors.json"
@@ -54,6 +53,8 @@ def digest_tokens(tokenizer: Any, pairs: Sequence[Pair]) -> str:
 def save_anchors(path: Path, model: str, tokenizer: Any, anchors: Sequence[Pair], held_out: Sequence[Pair]) -> None:
     """Write the file whole or not at all."""
     content = {"format": FORMAT, "model": model, "tokens_digest": digest_tokens(tokenizer, [*anchors, *held_out])}
+    from refinery.outputs import write_output  # it needs orjson, and a trainer that reads anchors may lack that
+
     try:
         write_output(path, json.dumps({**content, "anchors": anchors, "held_out": held_out}) + "\n")
     except OSError as error:

@@ -384,7 +384,7 @@ def test_sampled_estimator_trains_on_the_rollouts_own_tokens(job: JobMaker, monk
 
 
 def test_presets_fill_what_is_not_given() -> None:
-    paper, released = sdft.Params(preset="paper"), sdft.Params(skip_tokens=1)
+    paper, released = sdft.Params(preset="paper"), sdft.Params(preset="released", skip_tokens=1)
     assert (paper.divergence, paper.teacher_ema, paper.skip_tokens, paper.importance_cap) == ("reverse", 0.02, 0, None)
     assert (released.divergence, released.teacher_ema, released.skip_tokens) == ("forward", 0.01, 1)
     assert (released.importance_cap, released.learning_rate) == (2.0, 2e-5)
