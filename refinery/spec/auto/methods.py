@@ -23,7 +23,8 @@ def resolve_methods(resolver: Resolver) -> None:
 
 
 def _choose(resolver: Resolver, method: MethodSpec, rows: TrainingRows) -> dict[str, Any]:
-    spec, params = resolver.spec, method.params
+    spec = resolver.spec
+    params: Any = method.params
     inputs = _list_inputs(spec, method)
     sources = [resolver.survey(name) for name, each in spec.all_sources.items() if name in inputs and not each.shipped]
     steps = [step for name, step in spec.graph.items() if name in inputs]
