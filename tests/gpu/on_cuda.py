@@ -132,7 +132,7 @@ def test_the_notebook_on_a_t4(model: str, bits: int | None, monkeypatch: pytest.
     monkeypatch.setenv("PRETEND_T4", "1")
     card.capacity = int(14.74 * GIB * write_twin(Path("twin"), kind=SHAPES[model][0]) / SHAPES[model][3])
     overrides = [*SHORT_RECIPE, "sources.rehearsal.limit=4", "train.defaults.max_length=64"]
-    overrides += ["train.defaults.save_dtype=float16"]
+    overrides += ["train.defaults.save_dtype=float16", "sources.questions.limit=4", "sources.harmful.limit=4"]
     overrides += ["train.defaults.lora={rank: 1, bits: 4, merge: false}", "train.defaults.learning_rate=3e-4"]
     overrides += [f"graph.reworded.{key}=2" for key in ("samples", "n", "max_tokens")]  # its encoder exceeds this card
     outcomes = run_t4_notebook(ROWS="rows.jsonl", MODEL="./twin", OVERRIDES=overrides)

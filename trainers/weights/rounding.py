@@ -7,7 +7,7 @@ base. The share that is kept is the projection of the rounded update onto the ex
 
 import logging
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, cast
+from typing import Any
 
 from trainers.weights.lora import base_weight
 
@@ -41,14 +41,32 @@ def full_updates(model: Any) -> Iterator[Update]:
 def lora_updates(model: Any) -> Iterator[Update]:
     """The updates that merging this peft model's adapter will make."""
     from peft.tuners.lora import LoraLayer
-    from peft.utils.integrations import dequantize_module_weight
 
     for layer in model.modules():
         if isinstance(layer, LoraLayer):
-            weight, delta = base_weight(layer), cast(Any, layer).get_delta_weight("default")  # each subclass has it
-            if type(weight).__module__.startswith("bitsandbytes"):  # close enough to the weights it is merged into
-                weight = dequantize_module_weight(layer.get_base_layer()).bfloat16()
-            yield _sample(weight), _sample(weight) + _sample(delta), weight.numel()
+            before, size = _sample_base(layer)
+            yield before, before + _sample_delta(layer), size
+
+
+def _sample_base(layer: Any) -> tuple[Any, int]:
+    from peft.utils.integrations import dequantize_module_weight
+
+    weight = base_weight(layer)
+    if not type(weight).__module__.startswith("bitsandbytes"):
+        return _sample(weight), weight.numel()
+    weight = dequantize_module_weight(layer.get_base_layer())  # close enough to the weights it is merged into
+    return _sample(weight).bfloat16().float(), weight.numel()
+
+
+def _sample_delta(layer: Any) -> Any:
+    """It is computed on the CPU, since a card that training has filled has no room for a whole matrix in float32."""
+    places = [(factor, factor.weight.device) for factor in (*layer.lora_A.values(), *layer.lora_B.values())]
+    for factor, _ in places:
+        factor.to("cpu")
+    delta = _sample(layer.get_delta_weight("default"))
+    for factor, device in places:
+        factor.to(device)
+    return delta
 
 
 def measure_rounding(updates: Iterable[Update]) -> dict[str, float]:
