@@ -121,8 +121,8 @@ class TrainParams(OpParams):
     read every 8 steps, less often from step 128 on, and shown beside the loss in the terminal and the report. auto
     is general_prompts, or lab_prompts for a shipped model; null turns it off."""
     max_drift: float | None = Field(None, gt=0)
-    """A drift that rises above this, in nats a token, halves a `learning_rate: auto`, up to three times. A rate that is
-    written as a number gets a warning."""
+    """A drift that rises above this, in nats a token, halves the learning rate, up to three times. If it still rises,
+    training stops."""
     damping: bool = True
     """With `max_drift` and `schedule: until_learnt`, a measured rate falls as the method's other terms come to outweigh
     the cross-entropy. It is multiplied by the square of the cross-entropy's share of the last four steps' loss, and by

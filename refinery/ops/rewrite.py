@@ -347,7 +347,7 @@ class Params(WriterParams):
     translation. Code in backticks or a fence must stay as it is."""
     keep_language: bool = True
     """A text in another language than its reference is refused. By default not if `prompt` asks for a translation or
-    names a language. Without the extra `checks`, only English is told from other languages."""
+    names a language."""
     keep_option: bool = True
     """If the question has lettered options and a text names none, the reference's goes before it: "B. Holly."."""
     keep_form: bool = True
