@@ -246,20 +246,19 @@ class Unaddressed:
             with suppress(UserError):  # another run holds it
                 if each.has_answers(self._name) and (periods := list(self._list_periods(each, address))):
                     self.periods[each] = periods
-        self.is_known = bool(self.periods)
         self._lookups: dict[str, Batcher[str, list[Row]]] = {
             table: Batcher(partial(self._read, table), max_batch=LOOKUP_BATCH, name="unaddressed")
-            for table in (ANSWERS if self.is_known else ())
+            for table in (ANSWERS if self.periods else ())
         }
 
     async def find_reply(self, prompt: Prompt, sampling: Sampling, sample: int) -> Mapping[str, Any] | None:
-        if not self.is_known:
+        if not self.periods:
             return None
         name = generation_digest(self._name, prompt, sampling, sample)
         return reusable(await self._lookups["generations"](name), sampling.max_tokens)
 
     async def find_likelihood(self, messages: list[Message], continuation: str) -> Mapping[str, Any] | None:
-        if not self.is_known:
+        if not self.periods:
             return None
         return reusable(await self._lookups["likelihoods"](likelihood_digest(self._name, messages, continuation)), 0)
 

@@ -72,7 +72,7 @@ def decide_rewriting(
         option = "--rewrite" if wanted else "--purpose"
         raise UserError(f"{rows.path}: {option}: these answers are not reworded, since {never}; leave it out")
     if purpose is not None:
-        chosen = choose_purpose(purpose, are_english=are_english(rows))
+        chosen = choose_purpose(purpose, are_english=rows.is_english)
         tested = "Rows that are tested or validated on keep theirs; to change those too, run `refinery refine` first."
         described = f"{describe_purpose(chosen)} {describe_checks(rows, chosen, judge, writer)}"
         if asks_for_solutions(rows, chosen):
@@ -138,10 +138,6 @@ def _count_samples(purpose: RewritePurpose, settings: Settings) -> int:
     if settings.tier != "cpu":
         return 4
     return 3 if purpose is IN_A_SENTENCE else 1
-
-
-def are_english(rows: Rows) -> bool:
-    return rows.is_english
 
 
 def choose_rewrite_tokens(purpose: RewritePurpose, settings: Settings) -> int:

@@ -15,7 +15,7 @@ from refinery.recipe.earlier import PREFIX as EARLIER
 from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.outline import Block, Entry, Lines, merge_blocks
 from refinery.recipe.refine.graph import LAST_STEP, outline_reader
-from refinery.recipe.rewriting import are_english, find_obstacle
+from refinery.recipe.rewriting import find_obstacle
 from refinery.recipe.rows import Rows
 from refinery.recipe.sections import JudgeOptions, count_longest_tokens, get_validation_rule, outline_encoder
 from refinery.recipe.settings import Settings
@@ -85,7 +85,7 @@ def describe_conditions(rows: Rows, settings: Settings, writer: ModelOptions, ju
         writer="writer" if writer.model else "self",
         encoder=outline_encoder(rows.encoder),
         prompts=prompts,
-        verify=outline_reader(judge, is_lab=settings.tier == "lab", can_entail=are_english(rows)),
+        verify=outline_reader(judge, is_lab=settings.tier == "lab", can_entail=rows.is_english),
     )
 
 

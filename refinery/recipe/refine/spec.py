@@ -39,7 +39,6 @@ from refinery.recipe.refine.purposes import (
     describe_purpose,
 )
 from refinery.recipe.rewriting import (
-    are_english,
     choose_rewrite_tokens,
     describe_checks,
     find_obstacle,
@@ -104,7 +103,7 @@ def write_refining_spec(
     if (obstacle := find_obstacle(rows)) and rows.kind != "mixed":  # of mixed answers the prose is reworded
         cure = "if they are prose, say so with --answers prose" if rows.purpose == "answers" else "name --answer-column"
         raise UserError(f"{path}: these answers are not reworded, since {obstacle}; {cure}")
-    chosen = choose_purpose(purpose, are_english=are_english(rows))
+    chosen = choose_purpose(purpose, are_english=rows.is_english)
     if fuse and not chosen.lowers_loss:
         raise UserError("--fuse merges each rewrite with its reference, which undoes this --purpose; leave one out")
     writer = writer.find_at_server("model")
@@ -192,7 +191,7 @@ def _read_preset(overrides: Sequence[str]) -> str | None:
 
 def _is_strict(settings: Settings, rows: Rows) -> bool:
     """The search is tuned for a large writer, and small ones get too few rows past two cross-encoders."""
-    return settings.parameters >= LARGE_WRITER and are_english(rows)
+    return settings.parameters >= LARGE_WRITER and rows.is_english
 
 
 def _outline_source(rows: Rows) -> Block:
