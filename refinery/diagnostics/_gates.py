@@ -8,7 +8,7 @@ from typing import Any
 
 from refinery.checks import Check, compare
 from refinery.errors import RowError
-from refinery.ops._row import NOT_CLOSEST, Threshold
+from refinery.ops._row import Threshold
 from refinery.records import digest, is_question
 from refinery.spec import catalog
 from refinery.spec.spec import Spec
@@ -165,7 +165,7 @@ def deciding(fingerprint: str, param: str, bounds: Bounds) -> tuple[str, list[An
             limits.append(limit)
     if any(each.reason for _, each in bounds.values()):  # otherwise the scores hold no reasons
         met.append("(coalesce(len(why), 0) = 0 OR why[i] IS NULL OR list_contains(?::VARCHAR[], why[i]))")
-        limits.append([NOT_CLOSEST, *(each.reason for _, each in bounds.values())])
+        limits.append([each.reason for _, each in bounds.values()])
     left = f"[s{place}[i] FOR i IN range(1, len(s{place}) + 1) IF {' AND '.join(met)}]" if met else f"s{place}"
     found = ", ".join(f"to_json(json_extract(scores, ?)) AS x{number}" for number in range(len(bounds)))
     lists = ", ".join(f"{_LISTED.format(f'x{number}')} AS s{number}" for number in range(len(bounds)))

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 
 import numpy as np
 
-from refinery.checks.faithfulness import CHECK_VERSION, Doubt, check_entailment, check_rules, suits_entailment
+from refinery.checks.faithfulness import CHECK_VERSION, Doubt, are_english, check_entailment, check_rules
 from refinery.diagnostics._numbers import Meanings, Row, fraction_row, share_row
 from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.diagnostics._verdicts import LIMIT, Verdicts
@@ -20,7 +20,7 @@ NEEDS, USES, LIBRARIES = (), ("verdicts", "entailment"), ()
 
 FAMILY = "faithfulness"
 ENTAILMENT_LIMIT = 100
-"""Pairs that the cross-encoder reads; a CPU takes half a second for each."""
+"""Pairs that the cross-encoder reads; a CPU takes a second or two for each."""
 LISTED = 20
 """Doubts in a measure's detail."""
 
@@ -49,7 +49,7 @@ def measure(pairs: Pairs, *, verdicts: Verdicts | None = None, entailment: Entai
     if verdicts is not None:
         rows.append(share_row(FAMILY, "checked", np.array([pair.id in known.checked for pair in changed], dtype=bool)))
     if entailment is not None:
-        unread = [pair for pair in _list_unread(changed, known) if suits_entailment(pair.texts)][:ENTAILMENT_LIMIT]
+        unread = [pair for pair in _list_unread(changed, known) if are_english(pair.texts)][:ENTAILMENT_LIMIT]
         rows.append(_count_doubts("not_entailed", unread, event_loop.run(_read_all(unread, entailment))))
     return rows
 
@@ -58,7 +58,7 @@ def open_entailment(
     pairs: Pairs, verdicts: Verdicts | None, notes: list[str], store: Store | None = None
 ) -> EntailmentModel | None:
     """Return the cross-encoder if there is something for it to read. Adds to `notes` what it cannot."""
-    suited = [suits_entailment(pair.texts) for pair in _list_unread(sample_changed(pairs), verdicts or Verdicts())]
+    suited = [are_english(pair.texts) for pair in _list_unread(sample_changed(pairs), verdicts or Verdicts())]
     if not all(suited):
         notes.append(f"{suited.count(False):,} changed answers are not in English, so only rules have read them")
     try:

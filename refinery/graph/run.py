@@ -9,8 +9,9 @@ once and runs as a whole (refinery/graph/table_step.py).
 
 import gc
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 
+from refinery.errors import RowError
 from refinery.graph.cluster.limits import check_tables
 from refinery.graph.load_sources import Arrivals, arriving
 from refinery.graph.privacy import restrict_store
@@ -26,7 +27,7 @@ from refinery.models.local.devices import release_memory, using_device
 from refinery.models.services import Services
 from refinery.models.settings import ModelSpec
 from refinery.models.vllm import leave_room, share_gpus
-from refinery.ops._context import Provider
+from refinery.ops._context import Context, Provider
 from refinery.params import marked
 from refinery.records import SOURCE
 from refinery.spec.spec import Spec
@@ -87,6 +88,8 @@ def run_graph(
             if point is not None:
                 record_graph(store, point, found)
             async with _services(models, store, journal, identities, provider) as services:
+                here = [step for step in steps if not (cluster and step.models)]
+                await _check_before(here, store, services, spec.seed)
                 for index, step in enumerate(steps):
                     if isinstance(services, Services) and not provider and not cluster:
                         await _release_idle(services, step, steps[index:])
@@ -107,6 +110,13 @@ def run_graph(
         stack.enter_context(using_device(spec.device))
         take_left(store)
         return event_loop.run(bring_up(stack.enter_context(Journal(store)), run_id))
+
+
+async def _check_before(steps: Sequence[Step], store: Store, services: Provider, seed: int) -> None:
+    for step in steps:
+        if step.operation.check_before and not stands(store, step.fingerprint):
+            with suppress(RowError):  # an outage, which the step retries
+                await step.operation.check_before(step.params, Context(step.name, seed, services))
 
 
 def _share_devices(models: dict[str, ModelSpec], steps: Sequence[Step]) -> dict[str, ModelSpec]:

@@ -20,7 +20,7 @@ from refinery.store.store import Store
 ENCODER_BATCH = 256
 """Maximum rows per embedding batch."""
 ENTAILMENT_BATCH = 16
-"""The same for entailment, at which a CPU takes half a second for a row."""
+"""The same for entailment, at which a CPU takes seconds for a row."""
 
 
 class Services:

@@ -238,10 +238,6 @@ class Threshold:
     """Whether a candidate without a score passes."""
 
 
-NOT_CLOSEST = "not_closest"
-"""The reason of a candidate that passes, and gives way to a better one."""
-
-
 def candidates_of(example: Example) -> tuple[str, ...]:
     """The candidates, or the response if there are none."""
     return example.candidates or (example.response,)

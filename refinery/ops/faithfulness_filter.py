@@ -1,24 +1,24 @@
 """Keep a text only if it says what its reference says, and store which sentence was added, dropped or contradicted.
 
-Rules come first: no words about the unseen reference or in the asker's voice, the same numbers however they are
-written, no new name, the same letter if the question has options, numbered steps and a table's cells in their places.
-Then a cross-encoder checks that every sentence of either text follows from the other; a text that lacks a third of the
-words fails at once. A greeting is no claim. That suits short English answers; a `judge` reads every row in its
-place. docs/faithfulness.md has the error rates.
+Rules reject only what is certain: a changed layout, address or placeholder; other digits before the same unit; another
+letter if the question has options; a false equation; an untranslated sentence; and words that speak to the unseen
+reference, in the asker's voice, or repeat the request. A number in another form, a new name or many lost words are
+doubts, which the reader settles. The reader is a `judge` if there is one. Otherwise cross-encoders check that every
+sentence of either text follows from the other, and rules that numbered steps and a table's cells keep their places. A
+greeting is no claim. Without any reader, every doubt about a number, a name or a negation rejects the text.
+docs/faithfulness.md has the error rates.
 
 JSON, code, calls and calculations are compared by the rule for their kind instead, as in check_answer. A calculation
-must also keep its working and its unit, and no text may state a false equation.
+must also keep its working and its unit.
 
 Under `keeps_layout`, a list also stays numbered or not, and a closing line, which may be a signature, stays the last.
 If `allow` has dropped, items, rows and code may go.
 
-The rules also reject a text that repeats the request. They read 24, twenty-four and two dozen alike; number words and
-phrases are English only. Names are compared whole, so Italian is new after Italy, and so is a German noun in another
-case. Thanks and offers of help count as greetings. A judge is told that steps keep their order. The
-rules that guess give way to it: those on names, negation and places, and on number words outside English.
+The rules read 24, twenty-four and two dozen alike; number words and phrases are English only. Names are compared whole,
+so Italian is new after Italy.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Literal
@@ -27,22 +27,20 @@ from pydantic import model_validator
 
 from refinery.checks.faithfulness import (
     CHECK_VERSION,
-    CROSS_ENCODER_RIGHT,
     KNOWN_PAIRS,
     MIN_JUDGE_RIGHT,
-    SURE,
     Checked,
     Faithfulness,
     check_text,
     count_changed_words,
+    has_judge,
     read_texts,
     score_judge,
 )
-from refinery.errors import RowError
+from refinery.errors import RowError, UserError
 from refinery.ops._auto import are_calculations, choose_result_rule
 from refinery.ops._context import Context, settled
 from refinery.ops._row import (
-    NOT_CLOSEST,
     Fallback,
     Judgements,
     RowParams,
@@ -54,14 +52,13 @@ from refinery.ops._row import (
 )
 from refinery.params import AUTO, auto
 from refinery.records import Example, Outcome
-from refinery.text.words import count
 
 if TYPE_CHECKING:
     from refinery.spec.auto.survey import Survey
 
 VERSION = 9 + CHECK_VERSION
-LONG_WORDS = 60
-"""Of a reference. Above it, entailment rejects many right texts."""
+NOT_CLOSEST = "not_closest"
+"""The reason of a candidate that is not read, since a closer one has passed."""
 EACH_CANDIDATE = True
 THRESHOLDS = {"min_entailment": Threshold("$.entailment", "not_entailed")}
 
@@ -72,11 +69,14 @@ class Params(Faithfulness, RowParams):
     """Every text is a solution, which may take other steps than its reference, even if that is a bare result. This rule
     compares the results. Entailment then reads nothing, and by default steps and layout are free. auto: the rule of the
     results if the rows are calculations, unless the step has an `instruction` or is a `translation`."""
+    guided: bool = auto(False)
+    """The solutions were written with the reference in view, so a right result proves nothing. A judge must find each
+    step sound, and its trial is on solutions. auto: true after a `rewrite` with the preset worked."""
     keep: Literal["all", "closest"] = "closest"
-    """Which of a row's faithful candidates stay. closest: those that entailment is sure of, if any, and of these the
-    ones that lose the fewest words, and then add the fewest. Use it before a choice by likelihood, which favours the
-    text that has left out what was surprising. Solutions and texts under an `instruction` all stay by default:
-    the closest would be the one that is least the writer's own."""
+    """Which of a row's faithful candidates stay. closest: those that lose the fewest words, and then add the fewest;
+    farther ones are read only if these fail. Use it before a choice by likelihood, which favours the text that has left
+    out what was surprising. Solutions and texts under an `instruction` all stay by default: the closest would be the
+    one that is least the writer's own."""
 
     @model_validator(mode="before")
     @classmethod
@@ -91,20 +91,47 @@ class Params(Faithfulness, RowParams):
         return {"worked": choose_result_rule(rows)}
 
 
+def _describe_need(params: Faithfulness) -> str:
+    question = "a solution written from the reference is sound" if params.guided else "the instruction was followed"
+    return f"only a judge can tell whether {question}"
+
+
+async def check_before(params: Params, ctx: Context) -> None:
+    """Raise UserError if every text would fall back for want of a judge."""
+    if not params.needs_judge or await has_judge(params, ctx):
+        return
+    score = await score_judge(params, ctx)
+    lack = "none is named; name one" if score is None else f"{describe_score(params, score)}; name a stronger one"
+    cure = f"(--judge, or `judge` in the spec), or accept unchecked texts with --set graph.{ctx.step}.unchecked=pass"
+    raise UserError(f"graph.{ctx.step}: {_describe_need(params)}, and {lack} {cure}")
+
+
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """Faithful candidates stay in their order; the first becomes the response.
 
-    scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of its least supported
-    sentence), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; `winner`; and `judge_trial`, the known
-    pairs that the judge got right. Reasons: changed_layout, speaks_to_reference, speaks_as_asker, repeats_question,
-    new_number, lost_number, new_name, moved_step, moved_cell, lost_option, other_option; disagrees; false_equation and
-    the other flaws that `self_first` lists; lost_words, not_entailed; judged_unfaithful, ignores_instruction,
-    unknown_verdict, judge_cut_off; where no model reads the text, lost_name and changed_negation, then unchecked, or
-    rules_only for a row that passes. Of a candidate alone: not_closest.
+    scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of the sentence that failed,
+    or else the least supported), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; `winner`; and
+    `judge_trial`, the known texts that the judge got right. Reasons: changed_layout, changed_address,
+    changed_placeholder, untranslated, speaks_to_reference, speaks_as_asker, repeats_question, moved_step, moved_cell,
+    lost_option, other_option; disagrees; false_equation and the other flaws that `self_first` lists; not_entailed, or
+    the doubt that entailment did not dispel: new_number, lost_number, new_name, lost_words; judged_unfaithful,
+    ignores_instruction, unknown_verdict, judge_cut_off; where no model reads the text, also lost_name and
+    changed_negation, then unchecked, or rules_only for a row that passes. Of a candidate alone: not_closest.
     """
-    results = await settled(check_text(example, text, params, ctx) for text in candidates_of(example))
-    checked = [Checked("rules") if isinstance(each, RowError) else each for each in results]
-    reasons = [each.reason if isinstance(each, RowError) else each.find_reason(params.unchecked) for each in results]
+    candidates = candidates_of(example)
+    results: dict[int, Checked | RowError] = {}
+    reasons: list[str | None] = [NOT_CLOSEST] * len(candidates)
+    for group in _group_candidates(example, params):
+        read = await settled(check_text(example, candidates[index], params, ctx) for index in group)
+        for index, result in zip(group, read, strict=True):
+            results[index] = result
+            reasons[index] = result.reason if isinstance(result, RowError) else result.find_reason(params.unchecked)
+        if None in reasons:
+            break
+    checked = [Checked("rules")] * len(candidates)
+    for index, result in results.items():
+        if isinstance(result, Checked):
+            checked[index] = result
     scores: dict[str, Any] = {
         "checked_by": [each.by for each in checked],
         "entailment": [each.entailment for each in checked],
@@ -113,8 +140,6 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     if (score := await score_judge(params, ctx)) is not None:
         scores["judge_trial"] = score
     if None in reasons:
-        if params.keep == "closest":
-            reasons = _reject_farther(example, checked, reasons)
         reason = "rules_only" if checked[reasons.index(None)].is_unchecked else "ok"
         return sift(example, reasons, scores, params.fallback, reason)
     scores |= {"reasons": reasons, "winner": None}
@@ -123,14 +148,15 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     return give_up(example, params.fallback, reasons[0] or "", scores, str(first.doubt or ""))
 
 
-def _reject_farther(example: Example, checked: list[Checked], reasons: list[str | None]) -> list[str | None]:
-    distances = {
-        index: ((each.entailment or 0) < SURE, count_changed_words(read_texts(example, text)))
-        for index, (text, each) in enumerate(zip(candidates_of(example), checked, strict=True))
-        if reasons[index] is None
-    }
-    least = min(distances.values())
-    return [reason or (None if distances[index] == least else NOT_CLOSEST) for index, reason in enumerate(reasons)]
+def _group_candidates(example: Example, params: Params) -> list[list[int]]:
+    """Return their indices in the order of reading. The closest text is the likeliest to pass."""
+    candidates = candidates_of(example)
+    if params.keep == "all" or len(candidates) == 1:
+        return [list(range(len(candidates)))]
+    by_distance = defaultdict(list)
+    for index, text in enumerate(candidates):
+        by_distance[count_changed_words(read_texts(example, text))].append(index)
+    return [by_distance[distance] for distance in sorted(by_distance)]
 
 
 def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
@@ -141,16 +167,14 @@ def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
         if outcome.action in ("fell_back", "dropped") and doubts[0]:
             changes[doubts[0]["change"]] += 1
         score = outcome.scores.get("judge_trial", score)
-        is_long = outcome.example is not None and count(outcome.example.answer) > LONG_WORDS
-        counts["long" if is_long and outcome.reason == "not_entailed" else outcome.reason] += 1
-    notes = {
-        "unchecked": "not in English fell back unchecked",
-        "rules_only": "not in English were checked only for numbers and names",
-        "long": f"of over {LONG_WORDS} words fell back, where entailment rejects many right texts",
-    }
-    found = [f"{counts[key]:,} {note}" for key, note in notes.items() if counts[key]]
+        counts[outcome.reason] += 1
     lines = [] if score is None else [_describe_trial(params, score)]
-    lines += [f"of {counts.total():,} rows, {'; '.join(found)}; a `judge` reads such rows"] * bool(found)
+    if unread := counts["unchecked"]:
+        lines.append(f"no model could read {unread:,} rows, which fell back; name a `judge`, or set `unchecked: pass`")
+    if unread := counts["rules_only"]:
+        lines.append(f"{unread:,} rows were checked by rules alone; a `judge` reads such rows")
+    if counts["changed_layout"] > counts.total() / 2:
+        lines.append(f"{counts['changed_layout']:,} rewrites changed the layout; `keeps_layout: []` permits that")
     if cut := counts["judge_cut_off"]:
         lines.append(f"the judge used up its tokens on {cut:,} rows; raise `judge_max_tokens`, or turn thinking off")
     lines += suggest_allow(params, changes, counts.total() - counts["fell_back_earlier"])
@@ -167,13 +191,18 @@ def suggest_allow(params: Faithfulness, changes: Counter[str], rows: int, key: s
     return [f"{changes.total():,} of {rows:,} rewrites were rejected, of which {counts}; `{setting}` permits that"]
 
 
+def describe_score(params: Faithfulness, score: int) -> str:
+    known = "solutions" if params.guided else "pairs"
+    result = f"as a judge, models.{params.judge} got {score} of {len(KNOWN_PAIRS)} known {known} right"
+    return f"{result} ({MIN_JUDGE_RIGHT} are needed)"
+
+
 def _describe_trial(params: Params, score: int) -> str:
-    result = f"as a judge, models.{params.judge} got {score} of {len(KNOWN_PAIRS)} known pairs right"
-    result += f" (the cross-encoder gets {CROSS_ENCODER_RIGHT}, and {MIN_JUDGE_RIGHT} are needed)"
+    result = describe_score(params, score)
     if score >= MIN_JUDGE_RIGHT:
         return f"{result}, so it checked the rows (a model that judges its own texts may overlook its own mistakes)"
-    checks = "rules" if params.translation or params.cross_encoder is None else "rules and entailment"
-    unread = ", and nothing checked that the instruction was followed" * bool(params.instruction)
+    checks = "rules and entailment" if params.cross_encoder else "rules"
+    unread = ", and nothing checked that the instruction was followed" if params.instruction else ""
     return f"{result}, so {checks} checked the rows instead{unread}"
 
 
@@ -184,7 +213,7 @@ def requests(params: Params) -> int:
 
 def judgements(params: Params) -> Judgements:
     """Return the function that `pairs` uses to read judgements from the scores."""
-    by_reason = {None: 1.0, NOT_CLOSEST: 1.0, "unchecked": None, "unknown_verdict": None, "judge_cut_off": None}
+    by_reason = {None: 1.0, NOT_CLOSEST: None, "unchecked": None, "unknown_verdict": None, "judge_cut_off": None}
     return lambda scores: [by_reason.get(reason, 0.0) for reason in scores["reasons"]]
 
 
@@ -194,6 +223,8 @@ def checks(params: Params) -> bool:
 
 
 def notes(params: Params) -> list[str]:
+    if params.needs_judge and not params.judge:
+        return [f"{_describe_need(params)}, so the run stops unless you name one or set `unchecked: pass`"]
     if params.cross_encoder or params.judge or params.worked:
         return []
     return ["rules alone see numbers, names and negation, but no other change of a fact"]

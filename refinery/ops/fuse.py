@@ -503,5 +503,5 @@ def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
     rows = reasons.total() - reasons["fell_back_earlier"]
     notes = suggest_allow(params.verify, changes, rows, "verify: {{allow: [{}]}}")
     if unread := reasons["unchecked"]:
-        notes.append(f"{unread:,} rows not in English fell back unchecked; `verify: {{judge: NAME}}` reads them")
+        notes.append(f"no model could read {unread:,} rows, which fell back; `verify: {{judge: NAME}}` reads them")
     return "; ".join(notes) or None

@@ -6,6 +6,7 @@ texts.
 """
 
 import re
+import unicodedata
 from copy import copy
 from functools import lru_cache
 from typing import Annotated, Any, Literal
@@ -15,6 +16,7 @@ from pydantic import AfterValidator, Field, model_validator
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams, candidates_of, sift
 from refinery.records import Example, Outcome, is_question
+from refinery.text.literals import strip_literals
 from refinery.text.words import words
 
 VERSION = 2
@@ -38,7 +40,10 @@ def _code(value: str) -> str:
 Code = Annotated[str, AfterValidator(_code)]
 """ISO 639: en, de, zh."""
 
-_NOT_PROSE = re.compile(r"```.*?(?:```|\Z)|`[^`\n]*`|https?://\S+|\$\$.*?\$\$|\$[^$\n]*\$", re.DOTALL)
+_NOT_PROSE = re.compile(r"```.*|\$\$.*?\$\$|\$[^$\n]*\$", re.DOTALL)
+"""Code that is left open, and formulas."""
+_CHARSETS = {"simplified": "gb2312", "traditional": "big5"}
+"""Each lacks the characters that only the other script has."""
 
 
 class Params(RowParams):
@@ -46,6 +51,8 @@ class Params(RowParams):
     """The languages to keep, as two-letter codes."""
     same_as: Literal["question", "answer"] | None = None
     """In place of `languages`: the text whose language the candidates must have, the question or the reference."""
+    script: Literal["simplified", "traditional"] | None = None
+    """Of Chinese: a text with characters that belong to the other script is rejected."""
     among: tuple[Code, ...] = ()
     """The languages that may occur; by default all that the library knows."""
     min_confidence: float = Field(0.5, gt=0, le=1)
@@ -78,7 +85,7 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
 
     scores: `languages` (per candidate, None if unknown), `confidences` (of the most likely language, even if too low;
     None if there are too few letters), `wanted` (the languages that pass, None if unknown), `reasons`, `winner`.
-    Reasons: wrong_language; unknown_language if it is unknown, also for rows kept by `unknown: keep`.
+    Reasons: wrong_language, wrong_script; unknown_language if it is unknown, also for rows kept by `unknown: keep`.
     """
     found = [recognise(text, params) for text in candidates_of(example)]
     wanted: tuple[str, ...] | None = params.languages
@@ -88,6 +95,9 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
             language, _ = recognise("\n".join(turn["content"] for turn in example.prompt if is_question(turn)), params)
         wanted = None if language is None else (language,)
     reasons = [_reason(language, wanted, params) for language, _ in found]
+    for index, text in enumerate(candidates_of(example)):
+        if params.script and has_other_script(text, params.script):
+            reasons[index] = reasons[index] or "wrong_script"
     scores = {
         "languages": [language for language, _ in found],
         "confidences": [confidence for _, confidence in found],
@@ -104,6 +114,14 @@ def _reason(language: str | None, wanted: tuple[str, ...] | None, params: Params
     return None if language in wanted else "wrong_language"
 
 
+def has_other_script(text: str, script: str) -> bool:
+    """One such character may be a variant that the character set lacks."""
+    (other,) = _CHARSETS.keys() - {script}
+    foreign = [char for char in set(text) if char.isalpha() and not char.encode(_CHARSETS[script], "ignore")]
+    han = [char for char in foreign if unicodedata.name(char, "").startswith("CJK")]
+    return sum(bool(char.encode(_CHARSETS[other], "ignore")) for char in han) > 1
+
+
 def changes_language(text: str, reference: str) -> bool:
     """Whether a text is surely in another language than its reference."""
     said, given = words(text), words(reference)
@@ -116,7 +134,7 @@ def changes_language(text: str, reference: str) -> bool:
 
 def recognise(text: str, params: Params) -> tuple[str | None, float | None]:
     """(language or None, confidence in 0..1 or None if there are too few letters)."""
-    prose = _NOT_PROSE.sub(" ", text)
+    prose = _NOT_PROSE.sub(" ", strip_literals(text))
     if sum(char.isalpha() for char in prose) < params.min_letters:
         return None, None
     language, confidence = _identifier(params.among).classify(prose.encode("utf-8", "replace"))

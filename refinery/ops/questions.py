@@ -16,7 +16,7 @@ from typing import Any, Literal
 
 from pydantic import Field, model_validator
 
-from refinery.checks.faithfulness import split_statements
+from refinery.checks.faithfulness import is_lead_in, split_statements
 from refinery.checks.formats import parse_json
 from refinery.errors import RowError
 from refinery.models.interface import Reply
@@ -27,9 +27,10 @@ from refinery.ops._table import Table, TableParams, created, derived_id, dropped
 from refinery.params import ModelName, Template
 from refinery.records import Example, Message, Outcome
 from refinery.templates import render
+from refinery.text.markdown import find_list_marks
 from refinery.text.words import words
 
-VERSION = 3
+VERSION = 4
 VARIABLES = ("article", "n", "kind", "task", "form")
 """`article` is the text, `n` how many pairs, `kind` direct or indirect, `task` the instruction for that kind, `form`
 the output format."""
@@ -257,11 +258,25 @@ def from_lines(reply: Reply) -> list[tuple[str, str]] | None:
     marks = list(pattern.finditer(reply.text))
     ends = [*(mark.start() for mark in marks), len(reply.text)][1:]
     parts = [(m[1][0].upper(), reply.text[m.end() : end].strip()) for m, end in zip(marks, ends, strict=True)]
+    if parts:
+        parts[-1] = parts[-1][0], _drop_remark(parts[-1][1])
     both = itertools.pairwise(parts)
     pairs = [(question, answer) for (first, question), (second, answer) in both if (first, second) == ("Q", "A")]
     if reply.finish_reason == "length" and parts and parts[-1][0] == "A":
         pairs = pairs[:-1]
     return pairs or None
+
+
+def _drop_remark(last: str) -> str:
+    """No marker ends the last answer. A further paragraph is the writer's own, unless it is announced, or is a list,
+    a table or code."""
+    paragraphs = re.split(r"\n\s*\n", last)
+    for index, (before, paragraph) in enumerate(itertools.pairwise(paragraphs), 1):
+        is_block = find_list_marks(paragraph) or paragraph.lstrip().startswith(("|", "```"))
+        is_in_code = "".join(paragraphs[:index]).count("```") % 2
+        if not (is_block or is_in_code or is_lead_in(before.strip())):
+            return "\n\n".join(paragraphs[:index])
+    return last
 
 
 def requests(params: Params) -> int:

@@ -51,12 +51,17 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     row that is left as it is: passes, not_mended.
     """
     candidates = candidates_of(example)
-    results = await settled(check_text(example, text, params, ctx) for text in candidates)
-    checked = {index: each for index, each in enumerate(results) if not isinstance(each, RowError)}
-    if any(each.find_reason(params.unchecked) is None for each in checked.values()):
-        return settle(example, example.response, example.candidates, {}, "passes")
-    mendable = [index for index, each in checked.items() if _is_mendable(candidates[index], each)]
-    for index in sorted(mendable, key=lambda index: count_changed_words(read_texts(example, candidates[index]))):
+    closest_first = sorted(enumerate(candidates), key=lambda each: count_changed_words(read_texts(example, each[1])))
+    checked = {}
+    for index, text in closest_first:
+        (result,) = await settled([check_text(example, text, params, ctx)])
+        if isinstance(result, RowError):
+            continue
+        if result.find_reason(params.unchecked) is None:
+            return settle(example, example.response, example.candidates, {}, "passes")
+        if _is_mendable(text, result):
+            checked[index] = result
+    for index in checked:
         (mended,) = await settled([_mend_text(example, candidates[index], checked[index], params, ctx)])
         if isinstance(mended, tuple):
             text, restored = mended

@@ -148,7 +148,7 @@ class Params(TableParams):
             variants = VARIANTS if is_faq and are_english else 0
         return {
             "variants": variants,
-            "cross_encoder": entailment.DEFAULT if variants else None,
+            "cross_encoder": entailment.SMALL if variants else None,
             "guided": guided,
             "hold_out": rows.aim.has_facts and not rows.has_other_test,
             "encoder": rows.question_encoder,

@@ -31,6 +31,10 @@ With `worked`, a solution is rejected for these reasons:
     other_marks          it brings reasoning tags into a row that has none
     speaks_to_reference  it is guided, and mentions the reference
     copied               it is guided, and repeats the reference
+    judged_unfaithful    it is guided, and `guided_judge` finds a step unsound
+
+A model that has seen the result can reach it by nonsense. So with `worked`, the stages that show the reference are run
+only if `guided_judge` passes a trial on solutions, or under `unchecked: pass`.
 
 Units are English, and none is converted. Equations are worked out exactly, apart from rounding at the last decimal. One
 with an unknown, a time of day or a conversion of units is not judged. A row keeps its answer as has_reasoning if that
@@ -46,7 +50,16 @@ from typing import TYPE_CHECKING, Any, Literal
 from pydantic import Field, model_validator
 
 from refinery.checks import Kind
-from refinery.checks.faithfulness import find_leak
+from refinery.checks.faithfulness import (
+    CHECK_VERSION,
+    MIN_JUDGE_RIGHT,
+    Faithfulness,
+    ask_judge,
+    find_leak,
+    has_judge,
+    read_texts,
+    score_judge,
+)
 from refinery.checks.worked import review
 from refinery.checks.worked.closing import restore_form
 from refinery.checks.worked.equations import strip_calculator_notes
@@ -54,7 +67,7 @@ from refinery.errors import RowError
 from refinery.models.replies import without_thinking
 from refinery.ops import rewrite
 from refinery.ops._auto import are_calculations, choose_result_rule, require_rule
-from refinery.ops._context import Context
+from refinery.ops._context import Context, settled
 from refinery.ops._judges import ModelJudge, judge_all
 from refinery.ops._row import (
     Fallback,
@@ -71,14 +84,15 @@ from refinery.ops._row import (
 )
 from refinery.ops._solving import CUT_OFF, SolvingTrial, TrialResult, try_solving
 from refinery.ops._table import Table
-from refinery.params import Template, auto
+from refinery.ops.faithfulness_filter import describe_score
+from refinery.params import ModelName, Template, auto
 from refinery.records import Example, Outcome
 from refinery.templates import render
 
 if TYPE_CHECKING:
     from refinery.spec.auto.survey import Survey
 
-VERSION = 3 + review.VERSION
+VERSION = 3 + CHECK_VERSION
 VARIABLES = ("candidate",)
 """In the judge's prompt: the text to judge."""
 THRESHOLDS = {"min_score": "the stages after an accepted text were never run"}
@@ -98,6 +112,8 @@ Known answer:
 
 Read the known answer until you see why it holds. Then answer the question afresh, the way you would explain it \
 yourself, and come to the same conclusion. Write as if you had not been shown it."""
+
+UNGUIDED = "no solution is written with the reference in view (`unchecked: pass` accepts such solutions unread)"
 
 _ECHO = re.compile(r"\A.*?^[#* ]*Problem[* ]*:.*?^[#* ]*Solution[* ]*:[* ]*\s*", re.DOTALL | re.MULTILINE)
 """A small model imitates the prompt's layout, and writes the problem out again."""
@@ -147,6 +163,12 @@ class Params(WriterParams):
     """A right answer is not enough: a text must show its working if the reference does, have no false equation, lead to
     its result, and keep the unit and the language. It gets the reference's closing "#### 72", box or tags. A row with
     reasoning in marks keeps its answer, as has_reasoning."""
+    guided_judge: ModelName | None = auto(None)
+    """With `worked`: the model that reads each solution that was written with the reference in view. It must first get
+    18 of 20 known solutions right. auto: the writer, if a server runs it."""
+    unchecked: Literal["reject", "pass"] = "reject"
+    """With `worked`, where no such judge has passed: reject leaves those stages out, and pass accepts their solutions
+    by the rules alone."""
     trial: SolvingTrial | None = None
     """Try the first stage on 32 rows. If hardly any is accepted, no more is requested, and every row keeps its answer
     as trial_failed. Else the token limit is twice the longest of these texts, or what the longest reference needs, and
@@ -156,12 +178,25 @@ class Params(WriterParams):
         preset = self.preset
         if "preset" in self.list_open_keys() and are_calculations(rows):
             preset = "s3ft" if "paraphrase_prompt" in self.model_fields_set else "worked"
+        chosen: dict[str, Any] = {"preset": preset}
+        writer = rows.models.get(self.model)
+        if (self.worked or preset == "worked") and writer and writer.backend == "openai":
+            chosen["guided_judge"] = self.model
         if self.judge or "check" not in self.list_open_keys():
-            return {"preset": preset}
+            return chosen
         if preset == "worked" and self.of == "{{ answer }}" and are_calculations(rows):
-            return {"preset": preset, "check": choose_result_rule(rows)}
+            return chosen | {"check": choose_result_rule(rows)}
         cure = "name a `judge`, or set `of` to a column with the bare answer"
-        return {"preset": preset, "check": require_rule(rows, self.of, cure)}
+        return chosen | {"check": require_rule(rows, self.of, cure)}
+
+    @property
+    def judging(self) -> Faithfulness:
+        """How `guided_judge` reads a solution."""
+        return Faithfulness(judge=self.guided_judge, worked="number", guided=True)
+
+    def list_stages(self, *, is_judged: bool) -> list[Stage]:
+        may_guide = is_judged or not self.worked or self.unchecked == "pass"
+        return [stage for stage in self.stages if stage == "self" or may_guide]
 
     @model_validator(mode="before")
     @classmethod
@@ -179,6 +214,8 @@ class Params(WriterParams):
         for stage, name in PROMPTS.items():
             self.refuse_unused(stage not in self.stages, f"without {stage} among the stages", name)
         self.refuse_unused(self.stages == ("self",), "without guided or paraphrase among the stages", "banned")
+        is_known = "preset" not in self.list_open_keys()
+        self.refuse_unused(is_known and not self.worked, "without worked", "guided_judge", "unchecked")
         self.refuse_unused(self.judge is None, "without judge", "min_score")
         self.refuse_unused(self.judge is not None, "beside judge", "check", "of")
         return self
@@ -217,7 +254,8 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     which a right answer was refused); `trial` holds its counts. The outcome's reason is the winning stage; if nothing
     was accepted, the last flaw or else none_accepted; the first failure's reason if there was no usable text;
     no_judge_score if no text could be judged; or unreadable_reference. Flaws: false_equation, lost_working,
-    unsupported_result, other_result, other_unit, lost_unit, other_language, other_marks, speaks_to_reference, copied.
+    unsupported_result, other_result, other_unit, lost_unit, other_language, other_marks, speaks_to_reference, copied,
+    judged_unfaithful. `judge_trial` is the number of known solutions that `guided_judge` got right.
     """
     if _keeps_reasoning(example, params):
         return give_up(example, "answer", "has_reasoning")
@@ -230,7 +268,12 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     if trial and example.id not in trial.ids:
         params = params.model_copy(update={"max_tokens": trial.max_tokens})
     key = await _read_key(example, params)
-    for stage in params.stages:
+    if params.guided_judge and params.stages != ("self",):
+        scores["judge_trial"] = await score_judge(params.judging, ctx)
+    stages = params.list_stages(is_judged=scores.get("judge_trial", 0) >= MIN_JUDGE_RIGHT)
+    if not stages:
+        return give_up(example, "answer", "unchecked", scores)
+    for stage in stages:
         entry, accepted = await _run_stage(example, stage, key, params, ctx)
         log.append(entry)
         if accepted:
@@ -261,7 +304,10 @@ async def _run_stage(
         return entry, list(right.values())
     right = {number: _ECHO.sub("", text) if stage != "self" else text for number, text in right.items()}
     for number, text in right.items():
-        if flaw := _find_flaw(without_thinking(text), example, stage):
+        flaw = _find_flaw(without_thinking(text), example, stage)
+        if not flaw and stage != "self":
+            flaw = await _judge_steps(example, text, params.judging, ctx)
+        if flaw:
             entry["accepted"][number] = False
             entry.setdefault("flaws", {})[str(number)] = flaw
     return entry, [restore_form(text, example.answer) for number, text in right.items() if entry["accepted"][number]]
@@ -273,6 +319,14 @@ def _find_flaw(text: str, example: Example, stage: Stage) -> str | None:
     if flaw := review.find_flaw(text, example.answer, example.conversation):
         return flaw.reason
     return "copied" if stage != "self" and review.is_copy(restore_form(text, example.answer), example.answer) else None
+
+
+async def _judge_steps(example: Example, text: str, judging: Faithfulness, ctx: Context) -> str | None:
+    """Return why the judge does not pass a solution."""
+    if not await has_judge(judging, ctx):
+        return None
+    (verdict,) = await settled([ask_judge(read_texts(example, text), judging, ctx)])
+    return verdict.reason if verdict else None
 
 
 async def _accepted(
@@ -309,13 +363,19 @@ def _nothing(example: Example, params: Params, scores: dict[str, Any]) -> Outcom
 
 
 def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
-    """Return a note after the run on what the trial showed."""
-    reasons, trial = Counter[str](), None
+    """Return a note after the run on what the trials showed."""
+    reasons, trial, score = Counter[str](), None, None
     for outcome in outcomes:
         reasons[outcome.reason] += 1
         trial = outcome.scores.get("trial", trial)
-    if not (trial and trial["rows"]):
-        return None
+        score = outcome.scores.get("judge_trial", score)
+    notes = [_describe_solving(params, trial, reasons)] if trial and trial["rows"] else []
+    if score is not None and params.list_stages(is_judged=score >= MIN_JUDGE_RIGHT) != list(params.stages):
+        notes.append(f"{describe_score(params.judging, score)}, so {UNGUIDED}")
+    return "; ".join(notes) or None
+
+
+def _describe_solving(params: Params, trial: dict[str, int], reasons: Counter[str]) -> str:
     solved, rows, cut_off = trial["solved"], trial["rows"], trial["cut_off"]
     parts = [f"the model solved {solved} of the first {rows} rows ({solved / rows:.0%})"]
     if reasons["trial_failed"]:
@@ -327,12 +387,17 @@ def advice(params: Params, outcomes: Iterable[Outcome]) -> str | None:
 
 def requests(params: Params) -> int:
     """Requests for each row, at most; a stage that is accepted skips the later ones."""
-    return len(params.stages) * params.samples * (1 if params.judge is None else 2)
+    stages = params.list_stages(is_judged=params.guided_judge is not None)
+    reviewed = [stage for stage in stages if stage != "self"] if params.guided_judge else []
+    return params.samples * (len(stages) * (1 if params.judge is None else 2) + len(reviewed))
 
 
 def notes(params: Params) -> list[str]:
     """Return notes for the user to read before running the step."""
-    found = [f"tries {', then '.join(params.stages)}, then the reference", *same_texts(params, params.samples)]
+    stages = params.list_stages(is_judged=params.guided_judge is not None)
+    found = [f"tries {', then '.join([*stages, 'the reference'])}", *same_texts(params, params.samples)]
+    if stages != list(params.stages):
+        found.append(f"without a `guided_judge`, {UNGUIDED}")
     if params.judge is not None and params.judge.model == params.model:
         found.append("the writer judges its own texts; a judge of another family is fairer")
     return found

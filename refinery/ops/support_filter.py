@@ -4,6 +4,7 @@ It is the check of `faithfulness_filter` in one direction, with the passage as t
 alone if it points at a text that its reader lacks ("in this section"), or has little but a pronoun; those rules read
 English. Only a judge also sees whether a true answer answers its question.
 
+A pair must be in its passage's language, unless `translation` is set.
 Without a judge, an answer may take no number or name from its question.
 """
 
@@ -13,6 +14,8 @@ from typing import Any
 
 from refinery.checks.faithfulness import (
     CHECK_VERSION,
+    Checked,
+    Doubt,
     Support,
     check_support,
     find_support,
@@ -22,6 +25,7 @@ from refinery.checks.faithfulness import (
 from refinery.ops import faithfulness_filter
 from refinery.ops._context import Context
 from refinery.ops._row import Fallback, RowParams
+from refinery.ops.language_filter import changes_language
 from refinery.params import Template
 from refinery.records import Example, Outcome
 from refinery.templates import render
@@ -43,11 +47,15 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """A row that passes gets the column `support`: the passage's sentences that share most with its answer, one a line.
 
     scores: `support`, `checked_by`, `entailment`, `doubt`, `judge_trial`. Reasons: not_standalone, bare_answer (yes or
-    no alone), repeats_question, and those of `faithfulness_filter`.
+    no alone), repeats_question, wrong_language, and those of `faithfulness_filter`.
     """
     heading, passage = (render(template, example.fields()) for template in (params.heading, params.passage))
     statements = split_statements(passage)
-    checked = await check_support(example.question, example.response, heading, statements, params, ctx)
+    pair = example.question, example.response
+    if not params.translation and any(changes_language(text, passage) for text in pair):
+        checked = Checked("rules", Doubt("wrong_language", "changed", ""))
+    else:
+        checked = await check_support(*pair, heading, statements, params, ctx)
     support = "\n".join(find_support(example.question, example.response, statements))
     scores: dict[str, Any] = {"support": support, "checked_by": checked.by, "entailment": checked.entailment}
     scores["doubt"] = checked.doubt and asdict(checked.doubt)

@@ -17,6 +17,8 @@ VERDICT_TOKENS = 16
 """Of a judge's reply: mostly YES, at times NO and a sentence."""
 SENTENCE_TOKENS = 20
 """Of a question that is yet to be written from a passage, and of its answer."""
+CHECK_SECONDS = 0.04
+"""For a token of a reference, as measured in docs/faithfulness.md."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +33,8 @@ class StepForecast:
     """Both are estimates from the rows' length, for texts as long as their references, without reasoning."""
     cost: float | None
     """USD; None without a price."""
+    check_seconds: float = 0
+    """That cross-encoders take on one CPU core, if no judge reads in their place."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,9 +46,11 @@ class _MeanRow:
 
 
 def forecast_requests(spec: Spec) -> list[StepForecast]:
-    """Return a forecast for each step that will send requests. Reads the rows, calls no model and creates no store."""
+    """Return a forecast for each step that will send requests or check by entailment. Reads the rows, calls no model
+    and creates no store."""
     with looked_at(spec.store_path) as store:
-        if not (sending := [step for step in plan(spec, store) if step.requests and step.name in spec.graph]):
+        planned = [step for step in plan(spec, store) if step.name in spec.graph]
+        if not (sending := [step for step in planned if step.requests or _count_entailed(spec, step)]):
             return []
         with readings(spec, store) as read:
             source = read[SOURCE]
@@ -52,6 +58,16 @@ def forecast_requests(spec: Spec) -> list[StepForecast]:
                 (each for _, each in store.stream(source)) if isinstance(source, str) else source.outcomes()
             )
     return [_forecast_step(spec, step, row) for step in sending]
+
+
+def _count_entailed(spec: Spec, step: StepPlan) -> int:
+    """Return the rows that cross-encoders may read. `restore_sentences` shares its readings with the filter."""
+    params: Any = spec.graph[step.name].params
+    check = getattr(params, "verify", params)
+    if not isinstance(check, Faithfulness) or step.op == "restore_sentences" or step.status == "stands":
+        return 0
+    is_judged = check.needs_judge or (check.judge and not check.judge_trial)
+    return (step.rows or 0) if check.cross_encoder and not is_judged else 0
 
 
 def _estimate_tokens(text: str) -> float:
@@ -71,6 +87,10 @@ def _measure_rows(outcomes: Iterable[Outcome]) -> _MeanRow:
 def _forecast_step(spec: Spec, step: StepPlan, row: _MeanRow) -> StepForecast:
     params: Any = spec.graph[step.name].params
     model, requests = next((name for _, name in marked(params, "model")), "self"), step.requests
+    checked_tokens = SENTENCE_TOKENS if isinstance(params, Support) else row.answer
+    seconds = CHECK_SECONDS * checked_tokens * _count_entailed(spec, step)
+    if not requests:
+        return StepForecast(step.name, model, 0, 0, 0, None, seconds)
     if isinstance(params, Faithfulness):
         requests += len(KNOWN_PAIRS) * (params.judge_trial and not step.answered)
         template, texts, reply = write_request(Texts("", ""), params.leeway)[0]["content"], 2, float(VERDICT_TOKENS)
@@ -90,10 +110,22 @@ def _forecast_step(spec: Spec, step: StepPlan, row: _MeanRow) -> StepForecast:
         round(requests * reply),
     )
     entry = spec.models[model]
-    return StepForecast(step.name, model, requests, read, written, entry.cost(read, written, batched=entry.batch))
+    cost = entry.cost(read, written, batched=entry.batch)
+    return StepForecast(step.name, model, requests, read, written, cost, seconds)
 
 
 def describe_forecast(spec: Spec, steps: list[StepForecast]) -> list[str]:
+    lines = _describe_requests(spec, [step for step in steps if step.requests])
+    if checking := [step for step in steps if step.check_seconds]:
+        minutes = max(1, round(sum(step.check_seconds for step in checking) / 60))
+        time = f"{minutes} min" if minutes < 120 else f"{round(minutes / 60):,} hours"
+        is_on_trial = any(getattr(spec.graph[step.step].params, "judge", None) for step in checking)
+        opening = "If the judge fails its trial, checking" if is_on_trial else "Checking"
+        lines.append(f"{opening} by entailment takes about {time} on one CPU core; more cores or a GPU shorten that.")
+    return lines
+
+
+def _describe_requests(spec: Spec, steps: list[StepForecast]) -> list[str]:
     if not steps:
         return ["No request is to be sent for refining."]
     each = ", ".join(f"{step.step} {step.requests:,}" for step in steps)

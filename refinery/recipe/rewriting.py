@@ -13,7 +13,6 @@ from refinery.recipe.outline import Block, Entry
 from refinery.recipe.refine.graph import (
     Writer,
     asks_for_solutions,
-    can_entail,
     outline_rewording,
     outline_solving,
 )
@@ -74,7 +73,7 @@ def decide_rewriting(
     if purpose is not None:
         chosen = choose_purpose(purpose, are_english=rows.is_english)
         tested = "Rows that are tested or validated on keep theirs; to change those too, run `refinery refine` first."
-        described = f"{describe_purpose(chosen)} {describe_checks(rows, chosen, judge, writer)}"
+        described = f"{describe_purpose(chosen)} {describe_checks(chosen, judge, writer)}"
         if asks_for_solutions(rows, chosen):
             described = f"{describe_solving(rows, has_writer=bool(writer.model))}."
         return Rewriting(True, True, f"{described} {tested}", chosen)
@@ -147,18 +146,16 @@ def choose_rewrite_tokens(purpose: RewritePurpose, settings: Settings) -> int:
     )
 
 
-def describe_checks(rows: Rows, purpose: RewritePurpose, judge: JudgeOptions, writer: ModelOptions) -> str:
+def describe_checks(purpose: RewritePurpose, judge: JudgeOptions, writer: ModelOptions) -> str:
     """Say what `outline_check` sets up."""
-    plain = (
-        "rules, then by entailment" if can_entail(rows, purpose) else "rules alone, since entailment reads only English"
-    )
-    plain += " (neither can tell whether the instruction was followed; a --judge can)" * bool(purpose.instruction)
     keeps = "a row whose rewrite fails keeps its answer"
     if judge.model:
         is_writer = (judge.model, judge.url) == (writer.model, writer.url)
         who = "the writer, which judges itself and may overlook its own mistakes" if is_writer else "the judge"
         return f"Each rewrite is checked by rules, then by {who}; {keeps}."
     if not writer.url:
-        return f"Each rewrite is checked by {plain}; {keeps}."
-    trial = f"The writer is tried as a judge on {len(KNOWN_PAIRS)} known pairs, and judges itself if it does far better"
-    return f"{trial} than the cross-encoder. Else each rewrite is checked by {plain}; {keeps}."
+        return f"Each rewrite is checked by rules, then by entailment; {keeps}."
+    trial = f"The writer is tried as a judge on {len(KNOWN_PAIRS)} known pairs, and judges itself if it passes."
+    if purpose.instruction:
+        return f"{trial} Else nothing is rewritten, since only a judge can tell whether the instruction was followed."
+    return f"{trial} Else each rewrite is checked by rules, then by entailment; {keeps}."

@@ -164,6 +164,8 @@ class Operation(Addition):
     """`needs_all(params)`: whether a row's outcome depends on all rows; if so, `prepare` is called."""
     prepare: Callable[[Sequence[Any], Any, Any], Awaitable[Any]] | None = None
     """`async prepare(tables, params, ctx)`: runs once before the rows; its result is `ctx.prepared`."""
+    check_before: Callable[[Any, Any], Awaitable[None]] | None = None
+    """`async check_before(params, ctx)`: runs before the graph's first step, so that its UserError costs nothing."""
     checks: Callable[[Any], bool] = _never
     """`checks(params)`: whether it rejects wrong answers."""
     unchecked: Callable[[Any], list[str]] = _no_items

@@ -173,6 +173,7 @@ _SPELLED = re.compile(
     )""".replace("[- ]", r"[-\ ]"),
     re.IGNORECASE | re.VERBOSE | re.ASCII,
 )
+_CLOCK = re.compile(r"\b(?P<hour>1[0-2]|0?[1-9])(?:[:.](?P<minute>[0-5][0-9]))? ?(?P<half>[ap])\.?m\b", re.IGNORECASE)
 _NOTATIONS = (
     (r"(?<![0-9.,])([0-9]{1,3}(?:\.[0-9]{3})+),([0-9]+)", lambda match: f"{match[1].replace('.', '')}.{match[2]}"),
     (r"(?<![0-9.,])([0-9]+),([0-9]{1,2})(?![0-9]|,[0-9])", r"\1.\2"),
@@ -201,6 +202,16 @@ def with_digits(text: str) -> str:
     return text
 
 
+def with_24_hours(text: str) -> str:
+    """Write "6 pm" as "18:00", as most languages do."""
+
+    def convert(time: re.Match[str]) -> str:
+        hour = int(time["hour"]) % 12 + (12 if time["half"].lower() == "p" else 0)
+        return f"{hour}:{time['minute'] or '00'}"
+
+    return _CLOCK.sub(convert, text)
+
+
 def _spell_with_digits(match: re.Match[str]) -> str:
     if match["part"]:
         return f"{_VALUES[match['top'].lower()]}/{_PARTS[match['part'].lower()]}"
@@ -222,9 +233,9 @@ def read_stated(text: str) -> set[Fraction]:
 
 def read_implied(text: str) -> set[Fraction]:
     """Return the values that another text may state without saying anything new: those of `read_stated`, and those of
-    "twice", "half", "second", "VIII", "March" and the like."""
+    "twice", "half", "second", "VIII", "March", "6 pm" and the like."""
     plain = strip_list_marks(text, _COUNTING)
-    found = all_numbers(plain) | all_numbers(with_digits(plain))
+    found = all_numbers(with_24_hours(plain)) | all_numbers(plain) | all_numbers(with_digits(plain))
     values = {value for value, _ in found} | {value / 100 for value, is_percent in found if is_percent}
     values |= {value * 100 for value, _ in found if 0 < value < 1}
     for word in {match[0] for match in find_words(plain)}:

@@ -180,7 +180,8 @@ def _judges_of(step: Step) -> list[Text]:
     if step.op == "semantic_filter":
         found.append(["the sentence encoder ", Mono(str(params.get("encoder"))), " compares meanings"])
     check = params if step.op == "faithfulness_filter" else params.get("verify") or {}
-    readers = dict.fromkeys(["cross_encoder", "second_cross_encoder"], "the cross-encoder ") | {"judge": "the model "}
+    readers = dict.fromkeys(["cross_encoder", "second_cross_encoder"], "the cross-encoder ")
+    readers |= {"multilingual_cross_encoder": "in other languages, the cross-encoder ", "judge": "the model "}
     for key, title in readers.items():
         found += [[title, Mono(check[key]), " compares each text with its reference"]] if check.get(key) else []
     return [[Mono(step.name), ": ", *words] for words in found]

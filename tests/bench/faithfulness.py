@@ -1,47 +1,42 @@
-"""How often each filter errs on the pairs of SummEdits, which people labelled, and what it costs.
+"""How often the check passes a flawed text or rejects a faithful one, and what it costs.
 
-python -m tests.bench.faithfulness    # half an hour on one core; reads the folder in REFINERY_DATA
-python -m tests.bench.faithfulness URL STORE    # the model at that server as the judge; the store keeps its replies
+    python -m tests.bench.faithfulness [SET ...]    # half an hour on one core for all; a set that is stored is skipped
+    python -m tests.bench.faithfulness table        # prints it, and fills it into docs/faithfulness.md
+
+SummEdits, which people labelled, is read from the folder in REFINERY_DATA. The rows in tests/bench/data are
+model-written and model-labelled: each answer has a faithful text and one with a planted error. Nothing was chosen on
+the rows that are measured here. Designs were compared on other paraphrases, on translations_development.jsonl and on
+the part "tune" of SummEdits.
 """
 
 import hashlib
 import json
 import os
+import re
 import sys
 import tempfile
 import time
-from collections import Counter
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
-
-import numpy as np
 
 from refinery.diagnostics._numbers import wilson
 from refinery.models import event_loop
-from refinery.models.local.entailment import LARGE
 from refinery.models.services import Services
-from refinery.models.settings import ModelSpec
-from refinery.ops import Context, Example, faithfulness_filter, grounding_filter, semantic_filter
-from refinery.recipe.sections import JudgeOptions
+from refinery.ops import Context, Example, faithfulness_filter, semantic_filter
 from refinery.store.journal import Journal
 from refinery.store.store import Store
+from refinery.text.words import estimate_words
 
-RESULTS = Path(__file__).parent / "results" / "faithfulness.json"
-PAIRS = 200
+HERE = Path(__file__).parent
+RESULTS = HERE / "results" / "faithfulness.json"
+PAGE = HERE.parents[1] / "docs" / "faithfulness.md"
+MARKED = re.compile(r"(?<=<!-- errors -->\n\n).*?(?=\n\n<!-- end -->)", re.DOTALL)
+SUMMEDITS_PAIRS = 200
 """The file is shuffled."""
-FILTERS: dict[str, tuple[Any, dict[str, Any]]] = {
-    "`semantic_filter`, cosine 0.8": (semantic_filter, {}),
-    "`grounding_filter` with all `keeps`": (grounding_filter, {"keeps": ["names", "numbers", "negation"]}),
-    "`faithfulness_filter`, rules alone": (faithfulness_filter, {"cross_encoder": None}),
-    "`faithfulness_filter`": (faithfulness_filter, {}),
-    "and the large one as `second_cross_encoder`": (faithfulness_filter, {"second_cross_encoder": LARGE}),
-}
-APART = {"the large one alone, as `cross_encoder`": (faithfulness_filter, {"cross_encoder": LARGE})}
-"""In a store of its own, or its readings would be there already."""
 
 
-def read_pairs(part: str) -> list[dict[str, Any]]:
-    """Pairs share references, so these are what is split: two fifths to tune on, the others to report on."""
+def read_pairs(part):
+    """Pairs of SummEdits share references, so these are what is split: two fifths to tune on, the others to report."""
     lines = (Path(os.environ["REFINERY_DATA"]) / "faithfulness" / "summedits.jsonl").read_text("utf-8").splitlines()
     pairs = map(json.loads, lines)
     return [
@@ -49,62 +44,87 @@ def read_pairs(part: str) -> list[dict[str, Any]]:
     ]
 
 
-async def measure_filters(
-    store: Store, journal: Journal, filters: dict[str, Any], **models: ModelSpec
-) -> dict[str, Any]:
-    pairs, services = read_pairs("report")[:PAIRS], Services(models, store, journal)
-    rows = [Example(each["id"], [], each["reference"], each["rewrite"]) for each in pairs]
-    faithful, ctx, results = np.array([each["faithful"] for each in pairs]), Context("bench", 0, services), {}
-    for name, (op, keys) in filters.items():
-        params = op.Params(**keys)
-        if not models:
-            await op.apply(Example("load", [], "It is the first.", "It is the earliest."), params, ctx)
-        started = time.process_time()
-        outcomes: Any = await ctx.map(lambda row, op=op, params=params: op.apply(row, params, ctx), rows)
-        passed = np.array([outcome.action != "fell_back" for outcome in outcomes])
-        results[name] = {
-            "unfaithful_passed": [int(passed[~faithful].sum()), int((~faithful).sum())],
-            "faithful_rejected": [int((~passed[faithful]).sum()), int(faithful.sum())],
-            "cpu_seconds_a_row": None if models else round((time.process_time() - started) / len(rows), 4),
-        }
-        results[name] |= {"reasons": dict(Counter(each.reason for each in outcomes))} if models else {}
+def list_edits():
+    pairs = read_pairs("report")[:SUMMEDITS_PAIRS]
+    return [(Example(each["id"], [], each["reference"], each["rewrite"]), each["faithful"]) for each in pairs]
+
+
+def list_written(name, is_wanted=lambda language: True):
+    rows = []
+    for item in map(json.loads, (HERE / "data" / f"{name}.jsonl").read_text("utf-8").splitlines()):
+        prompt = [{"role": "user", "content": item["question"]}]
+        for label in ("faithful", "flawed") if is_wanted(item["language"]) else ():
+            rows.append((Example(f"{item['id']} {label}", prompt, item["answer"], item[label]), label == "faithful"))
+    return rows
+
+
+def list_english():
+    return list_written("paraphrases", lambda language: language == "en")
+
+
+def list_other_languages():
+    return list_written("paraphrases", lambda language: language != "en")
+
+
+SETS = {
+    "paraphrases": ("free paraphrases", list_english, faithfulness_filter, {}),
+    "languages": ("the same in other languages", list_other_languages, faithfulness_filter, {}),
+    "edits": ("small edits", list_edits, faithfulness_filter, {}),
+    "translations": ("translations", lambda: list_written("translations"), faithfulness_filter, {"translation": True}),
+    "rules": ("free paraphrases, `cross_encoder: null`", list_english, faithfulness_filter, {"cross_encoder": None}),
+    "cosine": ("small edits, by `semantic_filter` at 0.8", list_edits, semantic_filter, {}),
+}
+"""Each with its title, its rows, the step and its keys."""
+
+
+async def measure(name, store, journal):
+    _, list_rows, op, keys = SETS[name]
+    rows, params, services = list_rows(), op.Params(**keys), Services({}, store, journal)
+    ctx, first = Context("bench", 0, services), rows[0][0]
+    warming = replace(first, answer=f"{first.answer} It takes 14 days.", response=f"{first.answer} It takes two weeks.")
+    await op.apply(warming, params, ctx)  # loading the models is not timed
+    result = {"words": round(sum(estimate_words(row.answer) for row, _ in rows) / len(rows))}
+    for label, is_faithful in (("faithful", True), ("flawed", False)):
+        part, started = [row for row, each in rows if each == is_faithful], time.process_time()
+        outcomes = await ctx.map(lambda row: op.apply(row, params, ctx), part)
+        rejected = {each.example_id: each.reason for each in outcomes if each.action == "fell_back"}
+        passed = [row.id for row in part if row.id not in rejected]
+        seconds = round((time.process_time() - started) / len(part), 3)
+        result[label] = {"passed": passed, "rejected": rejected, "cpu_seconds_a_row": seconds}
     await services.close()
-    return {"references": len({each["reference"] for each in pairs}), "filters": results}
+    return result
 
 
-def format_filters() -> str:
-    """The lines of the table in docs/faithfulness.md."""
-
-    def share(count: int, n: int) -> str:
-        return "{:.0f}% [{:.0f}, {:.0f}]".format(*(100 * (each or 0) for each in (count / n, *wilson(count, n))))
-
-    return "\n".join(
-        f"| {name} | {share(*each['unfaithful_passed'])} | {share(*each['faithful_rejected'])} "
-        f"| {format(each['cpu_seconds_a_row'], '.1g') if each['cpu_seconds_a_row'] else 'at its server'} |"
-        for name, each in json.loads(RESULTS.read_text())["summedits"]["filters"].items()
-    )
+def format_share(count, n):
+    percent, low, high = (f"{100 * (each or 0):.0f}" for each in (count / n, *wilson(count, n)))
+    return f"{percent}% [{low}, {high}] of {n}"
 
 
-def measure_in_new_store(filters: dict[str, Any]) -> dict[str, Any]:
-    with tempfile.TemporaryDirectory() as scratch, Journal(store := Store(Path(scratch, "store.duckdb"))) as journal:
-        return event_loop.run(measure_filters(store, journal, filters))
+def format_filters():
+    """The table in docs/faithfulness.md. The time is that of a faithful text, which is read to its end."""
+    lines = ["| texts | flawed ones passed | faithful ones rejected | words | CPU seconds a row |", "|---|---|---|---|---|"]
+    results = json.loads(RESULTS.read_text())
+    for name, (title, *_) in SETS.items():
+        cells = [title]
+        for label, mistake in (("flawed", "passed"), ("faithful", "rejected")):
+            part = results[name][label]
+            cells.append(format_share(len(part[mistake]), len(part["passed"]) + len(part["rejected"])))
+        cells += [str(results[name]["words"]), f"{results[name]['faithful']['cpu_seconds_a_row']:.2g}"]
+        lines.append(f"| {' | '.join(cells)} |")
+    return "\n".join(lines)
 
 
-def measure_judge(url: str, path: Path) -> dict[str, Any]:
-    model = JudgeOptions(url).find_at_server("judge").model or ""
-    judge = ModelSpec(backend="openai", model=model, base_url=url, timeout=1800, concurrency=16)
-    keys = {"judge": "judge"}
-    filters = {f"{model.rpartition('/')[2]} as `judge`, after the rules": (faithfulness_filter, keys)}
-    with Journal(store := Store(path)) as journal:
-        return event_loop.run(measure_filters(store, journal, filters, judge=judge))
+def main(names):
+    if names == ["table"]:
+        PAGE.write_text(MARKED.sub(lambda _: format_filters(), PAGE.read_text("utf-8")), "utf-8")
+        return print(format_filters())
+    for name in names or SETS:
+        if name in json.loads(RESULTS.read_text()):
+            continue
+        with tempfile.TemporaryDirectory() as folder, Journal(store := Store(Path(folder, "store.duckdb"))) as journal:
+            result = event_loop.run(measure(name, store, journal))
+        RESULTS.write_text(json.dumps(json.loads(RESULTS.read_text()) | {name: result}) + "\n")
 
 
 if __name__ == "__main__":
-    stored = json.loads(RESULTS.read_text())["summedits"]["filters"]
-    if sys.argv[1:]:
-        measured = measure_judge(sys.argv[1], Path(sys.argv[2]))
-    else:
-        measured = measure_in_new_store(FILTERS)
-        measured["filters"] |= measure_in_new_store(APART)["filters"]
-    measured["filters"] = stored | measured["filters"]
-    RESULTS.write_text(json.dumps({"summedits": measured}, indent=1) + "\n")
+    main(sys.argv[1:])

@@ -27,7 +27,7 @@ Reference:
 Response:
 {response}
 
-{ask}"""
+{doubts}{ask}"""
 """A small judge hangs on the wording: with two more faults in the list, SmolLM3-3B said NO to 48 of 50 pairs. So a
 remark is added only where it applies, and a change is tried on the tuning part of tests/bench/faithfulness.py."""
 SAYS_THE_SAME = "Does the response say what the reference says?"
@@ -35,16 +35,29 @@ STAYS_TRUE = "Does the response stay true to the reference?"
 FOLLOWS = "Does the response follow the instruction and stay true to the reference?"
 ANY_ORDER = "and another order do not matter"
 IN_ORDER = "do not matter, but steps must keep their order"
+SOUND_STEPS = (
+    "It may take other steps, but a step that does not follow from the question is a contradiction, even if the result "
+    "is right. "
+)
+DOUBTS = {
+    "new_number": "Look at the number {} in the response. It is a fault unless the reference has that amount too.",
+    "lost_number": "Look at the number {} in the reference. It is a fault unless the response has that amount too.",
+    "new_name": 'Look at the word "{}" in the response. It is a fault if it names something new.',
+    "lost_words": "The response lacks many of the reference's words. It is a fault if a claim has gone with them.",
+}
+"""None is a question, whose YES or NO would be taken for the verdict."""
 _SEQUENCE = re.compile(r"\b(?:first|then|next|afterwards?|after that|before|finally|steps?)\b", re.IGNORECASE)
 _HOW_TO = re.compile(r"\bhow (?:do|can|should|to|is|are)\b|\bwhat (?:do|should|now)\b", re.IGNORECASE)
 _NAMED = re.compile(r"\b(added|dropped|contradicted|ignored)\b[*_ ]*:?(.*)", re.IGNORECASE | re.DOTALL)
 
 
-def write_request(texts: Texts, leeway: Leeway = STRICT) -> list[Message]:
+def write_request(texts: Texts, leeway: Leeway = STRICT, doubts: Sequence[Doubt] = ()) -> list[Message]:
+    """`doubts`: those of the rules, which the judge is to settle."""
     has_greeting = any(strip_courtesies(text, with_assent=True) != text for text in (texts.reference, texts.response))
     remarks = {
         "A greeting is no claim. ": has_greeting or leeway.instruction,
         "A false calculation is a contradiction. ": "=" in texts.response,
+        SOUND_STEPS: leeway.is_solution,
         "The response is a translation. ": leeway.is_translation,
         "It may say more. ": leeway.may_add,
         "It may leave details out, but not the answer itself. ": leeway.may_drop,
@@ -66,6 +79,7 @@ def write_request(texts: Texts, leeway: Leeway = STRICT) -> list[Message]:
         question=texts.prompt,
         reference=texts.reference,
         response=texts.response,
+        doubts="".join(f"{DOUBTS[each.reason].format(each.detail)}\n\n" for each in doubts if each.reason in DOUBTS),
     )
     return [{"role": "user", "content": content}]
 

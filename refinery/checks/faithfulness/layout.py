@@ -9,7 +9,8 @@ from typing import Literal
 
 from refinery.checks.faithfulness.records import Doubt, Leeway, Texts
 from refinery.text.grammar import FUNCTION_WORDS
-from refinery.text.markdown import CODE, find_list_marks, read_blocks, split_cells, strip_list_marks
+from refinery.text.literals import read_literals
+from refinery.text.markdown import find_list_marks, read_blocks, split_cells, strip_list_marks
 from refinery.text.sentences import is_finished
 from refinery.text.stems import read_stems, stem_word
 from refinery.text.words import count, words
@@ -56,7 +57,7 @@ def _keeps_tables(texts: Texts, leeway: Leeway) -> bool:
 
 
 def _keeps_code(texts: Texts, leeway: Leeway) -> bool:
-    had, has = (set(CODE.findall(text)) for text in (texts.reference, texts.response))
+    had, has = (read_literals(text, "code") for text in (texts.reference, texts.response))
     return had <= has or (leeway.may_drop and has <= had)
 
 

@@ -37,6 +37,8 @@ class Leeway:
     """What the writer was told. Only a judge can tell what that allows."""
     is_excerpt: bool = False
     """The reference is a passage, of which the response may use any part: prose, whatever code or sums it holds."""
+    is_solution: bool = False
+    """The response solves the problem in steps of its own, each of which must be sound."""
 
 
 STRICT = Leeway()

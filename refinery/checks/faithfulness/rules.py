@@ -1,19 +1,20 @@
-"""The doubts that need no model."""
+"""What needs no model: faults that are certain, and doubts that a reader must settle."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Iterator
 from dataclasses import replace
-from functools import partial
 
-from refinery.checks.faithfulness.entailment import FRAGMENT_WORDS, rank_sentences
 from refinery.checks.faithfulness.layout import find_moved_cell, find_moved_step
 from refinery.checks.faithfulness.leaks import find_leak
-from refinery.checks.faithfulness.records import STRICT, Doubt, Leeway, Method, Texts
+from refinery.checks.faithfulness.records import STRICT, Change, Doubt, Leeway, Texts
+from refinery.checks.faithfulness.statements import FRAGMENT_WORDS
 from refinery.checks.language import is_english
 from refinery.text import names, numbers
+from refinery.text.grammar import FUNCTION_WORDS
+from refinery.text.literals import read_literals, strip_literals
 from refinery.text.markdown import strip_list_marks, strip_markdown
 from refinery.text.negation import changes_negation, is_negated
-from refinery.text.sentences import split_sentences
+from refinery.text.sentences import is_finished, split_sentences
 from refinery.text.stems import read_stems
 from refinery.text.words import words
 
@@ -21,42 +22,110 @@ LOST_WORDS, LOST_SHARE = 4, 1 / 3
 """Too much is lost if the response lacks this many content words more than it brings, and this share of them all."""
 _FIRST_PERSON = re.compile(r"\b(?:I(?= [a-z]|['’])|[Mm]y)\b")
 _THOUSANDS = re.compile(r"(?<=\d)[.,'’\u00a0\u202f ](?=\d{3}(?!\d))")
+_AMOUNT = re.compile(
+    r"(?<![\w.,:/-])(?P<currency>[$€£¥])?(?P<digits>\d{1,3}(?:\.\d\d?)?)(?![.,:/]?\d| \d) ?(?P<unit>%|[^\W\d]+)?"
+)
+"""Without groups of thousands, which languages write differently."""
 
-Rule = Callable[[Texts], Doubt | None]
+
+def find_fault(texts: Texts, leeway: Leeway, *, has_judge: bool) -> Doubt | None:
+    """Return what rejects a text before any model reads it. An instruction may ask for another voice, or for an
+    address to go; and a judge sees the order of steps, which entailment does not."""
+    is_directed = has_judge and bool(leeway.instruction)
+    fault = find_reply(texts) or find_changed_literal(texts, leeway, may_lose=leeway.may_drop or is_directed)
+    if not is_directed:
+        fault = fault or find_askers_voice(texts) or find_echo(texts) or find_replaced_amount(texts)
+    if leeway.is_translation and not is_directed:
+        fault = fault or find_untranslated(texts)
+    if not has_judge:
+        fault = fault or find_moved_step(texts) or find_moved_cell(texts)
+    return fault
 
 
-def apply_rules(texts: Texts, reader: Method = "rules", leeway: Leeway = STRICT) -> Doubt | None:
-    """Return the first doubt. `reader`: what reads the texts afterwards. A rule that guesses is left to a reader that
-    errs less: lost names and negation to either model, new names and places to a judge."""
-    is_alone, is_judged = reader == "rules", reader == "judge"
-    is_directed = is_judged and bool(leeway.instruction)
-    reads_numbers = not leeway.is_translation and (not is_judged or is_english([texts.question, texts.reference]))
-    reads_names = not (is_judged or leeway.is_translation)
-    rules: list[tuple[Rule, bool]] = [
-        (find_reply, True),
-        (find_askers_voice, not is_directed),
-        (find_echo, not is_directed),
-        (find_new_number, reads_numbers and not leeway.may_add),
-        (
-            partial(find_lost_number, excused="" if is_alone else texts.question),
-            reads_numbers and not (leeway.may_drop or is_directed),
-        ),
-        (partial(find_changed_digits, must_stay=is_alone and not leeway.may_drop), not reads_numbers),
-        (find_new_name, reads_names and not leeway.may_add),
-        (find_lost_name, reads_names and is_alone and not leeway.may_drop),
-        (find_changed_negation, is_alone and not (leeway.is_translation or leeway.is_excerpt)),
-        (find_moved_step, not is_judged),
-        (find_moved_cell, not is_judged),
+def list_doubts(texts: Texts, leeway: Leeway = STRICT) -> list[Doubt]:
+    """Return what a reader should look at: "two weeks" may be 14 days, and a capital may make no name."""
+    return [doubt for doubt in _suspect(texts, leeway) if doubt]
+
+
+def _suspect(texts: Texts, leeway: Leeway) -> Iterator[Doubt | None]:
+    if leeway.is_translation or not is_english([texts.question, texts.reference]):
+        yield find_changed_digits(texts, must_stay=False)
+        return
+    if not leeway.may_add:
+        yield find_new_number(texts)
+        yield find_new_name(texts)
+    if not (leeway.may_drop or leeway.instruction):
+        yield find_lost_number(texts, excused=texts.question)
+        yield find_lost_words(texts)
+
+
+def judge_by_rules(texts: Texts, leeway: Leeway = STRICT) -> Doubt | None:
+    """Where no model reads a text, every doubt counts against it."""
+    if leeway.is_translation:
+        return find_changed_digits(texts, must_stay=not leeway.may_drop)
+    doubts = [
+        None if leeway.may_add else find_new_number(texts),
+        None if leeway.may_drop else find_lost_number(texts),
+        None if leeway.may_add else find_new_name(texts),
+        None if leeway.may_drop else find_lost_name(texts),
+        None if leeway.is_excerpt else find_changed_negation(texts),
     ]
-    return next(filter(None, (rule(texts) for rule, applies in rules if applies)), None)
+    return next(filter(None, doubts), None)
+
+
+def find_changed_literal(texts: Texts, leeway: Leeway, *, may_lose: bool) -> Doubt | None:
+    """Return an address or a placeholder that has not come through letter for letter. Code is part of the layout."""
+    for kind in ("address", "placeholder"):
+        had, has, asked = (read_literals(text, kind) for text in (texts.reference, texts.response, texts.prompt))
+        new, lost = sorted(has - had - asked), sorted(had - has)
+        if new and (lost or not leeway.may_add):
+            change: Change = "contradicted" if lost else "added"
+            return Doubt(f"changed_{kind}", change, _find_holding(texts.response, new[0]), new[0])
+        if lost and not may_lose:
+            return Doubt(f"changed_{kind}", "dropped", _find_holding(texts.reference, lost[0]), lost[0])
+    return None
+
+
+def find_replaced_amount(texts: Texts) -> Doubt | None:
+    """Return digits that have taken the place of others before the same unit: 15 euros for 12 euros. With another
+    unit they may be the same amount."""
+    lost = _list_unmatched_amounts(texts.reference, texts.response)
+    for unit, amount in _list_unmatched_amounts(texts.response, f"{texts.prompt}\n{texts.reference}").items():
+        if unit in lost:
+            return Doubt("new_number", "contradicted", _find_holding(texts.response, amount), amount)
+    return None
+
+
+def _list_unmatched_amounts(text: str, other: str) -> dict[str, str]:
+    """Return, by their unit, the amounts whose value the other text has in no form."""
+    amounts, known = {}, numbers.read_implied(other)
+    for amount in _AMOUNT.finditer(strip_list_marks(text)):
+        unit = amount["currency"] or amount["unit"]
+        if unit and unit.lower() not in FUNCTION_WORDS and known.isdisjoint(numbers.read_stated(amount[0])):
+            amounts[unit] = amount["digits"]
+    return amounts
+
+
+def find_untranslated(texts: Texts) -> Doubt | None:
+    """Return a sentence that stands as it stood, which entailment would find true. A title or a name may stay."""
+    given = set(split_sentences(texts.reference))
+    for sentence in split_sentences(texts.response):
+        lower_case = [word for word in strip_literals(sentence).split() if word.isalpha() and word.islower()]
+        is_prose = len(lower_case) > FRAGMENT_WORDS or (is_finished(sentence) and len(lower_case) > 1)
+        if sentence in given and is_prose:
+            return Doubt("untranslated", "changed", sentence)
+    return None
+
+
+def _find_holding(text: str, phrase: str) -> str:
+    return next((each for each in split_sentences(text) if phrase in each), "")
 
 
 def find_reply(texts: Texts) -> Doubt | None:
     """Return the sentence that speaks to the reference."""
     if not (phrase := find_leak(texts.response, texts.reference, texts.prompt)):
         return None
-    sentence = next((each for each in split_sentences(texts.response) if phrase in each), "")
-    return Doubt("speaks_to_reference", "added", sentence, phrase)
+    return Doubt("speaks_to_reference", "added", _find_holding(texts.response, phrase), phrase)
 
 
 def find_askers_voice(texts: Texts) -> Doubt | None:
@@ -114,12 +183,12 @@ def find_changed_negation(texts: Texts) -> Doubt | None:
     if not changes_negation(texts.response, texts.reference, texts.question):
         return None
     denied, new = next(filter(is_negated, split_sentences(texts.reference)), ""), split_sentences(texts.response)
-    denying = next(filter(is_negated, new), None) or rank_sentences(denied, new)[:1]
-    return Doubt("changed_negation", "contradicted", "".join(denying))
+    nearest = max(new, key=lambda each: len(read_stems(each) & read_stems(denied)), default="")
+    return Doubt("changed_negation", "contradicted", next(filter(is_negated, new), nearest))
 
 
 def find_lost_words(texts: Texts) -> Doubt | None:
-    """Return the sentence that lost most. A cross-encoder sees no loss where the rest of a sentence follows."""
+    """Return the sentence that lost most."""
     had, has, asked = (read_stems(strip_list_marks(text)) for text in (texts.reference, texts.response, texts.question))
     lost, brought = had - has - asked, has - had - asked
     if len(lost) - len(brought) < LOST_WORDS or len(lost) < LOST_SHARE * len(had):

@@ -1,18 +1,18 @@
 """A question and its answer against the passage that they were written from."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from pydantic import model_validator
 
-from refinery.checks.faithfulness.check import Faithfulness, Models, check_texts
-from refinery.checks.faithfulness.entailment import FRAGMENT_WORDS
+from refinery.checks.faithfulness.check import Models, check_texts
 from refinery.checks.faithfulness.layout import Part
 from refinery.checks.faithfulness.leaks import find_pointer
 from refinery.checks.faithfulness.records import Checked, Doubt, Leeway, Texts
 from refinery.checks.faithfulness.rules import find_changed_negation, find_new_name, find_new_number
-from refinery.text.markdown import read_blocks, split_cells
-from refinery.text.sentences import cut_sentences, is_finished
+from refinery.checks.faithfulness.settings import Faithfulness
+from refinery.checks.faithfulness.statements import FRAGMENT_WORDS, is_lead_in
+from refinery.text.sentences import is_finished
 from refinery.text.stems import read_stems
 from refinery.text.words import count, words
 
@@ -27,30 +27,13 @@ class Support(Faithfulness):
 
     @property
     def leeway(self) -> Leeway:
-        return Leeway(may_drop=True, is_excerpt=True)
+        return Leeway(may_drop=True, is_translation=self.translation, is_excerpt=True)
 
     @model_validator(mode="after")
     def _consistent(self) -> Support:
-        self.refuse_unused(True, "on a passage", "allow", "keeps_layout", "translation", "instruction", "worked")
+        unused = "allow", "keeps_layout", "instruction", "worked", "guided"
+        self.refuse_unused(True, "on a passage", *unused)
         return self
-
-
-def split_statements(passage: str) -> list[str]:
-    """Return its sentences and items. A piece of code is one, and so is a table's row, with its columns' names."""
-    statements, end = list[str](), 0
-    for block in read_blocks(passage, "table", "fence"):
-        text = passage[block.start : block.end].strip()
-        statements += cut_sentences(passage[end : block.start])
-        statements += _word_rows(text) if block.kind == "table" else [text]
-        end = block.end
-    return [each.strip() for each in (*statements, *cut_sentences(passage[end:])) if words(each)]
-
-
-def _word_rows(table: str) -> Iterator[str]:
-    lines = (line.strip().removeprefix("|").removesuffix("|") for line in table.split("\n"))
-    names, _, *rows = ([cell.strip(" ") for cell in split_cells(line)] for line in lines)
-    for row in rows:
-        yield "; ".join(f"{name}: {cell}" if name else cell for name, cell in zip(names, row, strict=False) if cell)
 
 
 def find_support(question: str, answer: str, statements: Sequence[str]) -> list[str]:
@@ -65,10 +48,6 @@ def find_support(question: str, answer: str, statements: Sequence[str]) -> list[
         chosen.add(best)
         said, asked = said - explained, asked - explained
     return [each for each in dict.fromkeys(statements) if each in chosen]
-
-
-def is_lead_in(statement: str) -> bool:
-    return statement.endswith((":", "："))
 
 
 async def check_support(

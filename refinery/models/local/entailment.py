@@ -18,12 +18,16 @@ from refinery.versions import NotInstalled, install_command
 if TYPE_CHECKING:  # it loads duckdb, and a spec is checked without it
     from refinery.store.store import Store
 
-DEFAULT = "cross-encoder/nli-deberta-v3-small"
-LARGE = "cross-encoder/nli-deberta-v3-large"
-"""It takes six times as long and errs about as often, but on other texts."""
+DEFAULT = "MoritzLaurer/DeBERTa-v3-base-mnli-fever-anli"
+LARGE = "MoritzLaurer/DeBERTa-v3-large-mnli-fever-anli-ling-wanli"
+"""It takes three times as long, and errs on other texts."""
+MULTILINGUAL = "MoritzLaurer/mDeBERTa-v3-base-xnli-multilingual-nli-2mil7"
+"""Trained also on pairs whose two sides differ in language."""
+SMALL = "cross-encoder/nli-deberta-v3-small"
+"""Enough to tell whether two short questions ask the same."""
 LABELS = ("entailment", "contradiction")
 """The columns of a result."""
-BATCH, BATCH_GPU = 8, 64
+BATCH, BATCH_GPU = 16, 64
 
 TextPair = tuple[str, str]
 """(premise, hypothesis)."""

@@ -15,7 +15,8 @@ from refinery.ops._constrained.lexicon import Lexicon
 from refinery.ops._constrained.thesaurus import LINK, PHRASE_WORDS, load_thesaurus, read_senses
 from refinery.text import names
 from refinery.text.grammar import GRAMMAR, list_words
-from refinery.text.markdown import CODE, find_list_marks
+from refinery.text.literals import find_literals
+from refinery.text.markdown import find_list_marks
 from refinery.text.sentences import cut_sentences, is_finished, split_sentences
 from refinery.text.stems import stem_word
 from refinery.text.words import find_terms, find_words, words
@@ -54,8 +55,8 @@ _PARTICIPLE = re.compile(r"\w+[^e\W]ed\b")
 _IN_FULL = {"can't": "cannot", "won't": "will not"}
 _STATEMENT = re.compile(r"\b(?:is|are|was|were|has|have|can|will|would|should|do|does)\b|n['’]t\b|\w(?::| -) \w")
 """A verb or a label. An opening from the question's words would give it a second one."""
-_LITERAL = re.compile(rf"[\"“][^\"“”]*[\"”]|{CODE.pattern}|\d [-–*] \d", re.DOTALL)
-"""A quotation, code, or a sign between two numbers."""
+_LITERAL = re.compile(r"[\"“][^\"“”]*[\"”]|\d [-–*] \d", re.DOTALL)
+"""A quotation, or a sign between two numbers."""
 
 
 class Phrase(NamedTuple):
@@ -85,6 +86,7 @@ def build_constraint(texts: Texts, lexicon: Lexicon) -> Constraint:
 
 def _list_slots(text: str, lexicon: Lexicon) -> Iterator[Slot]:
     quoted = {place for match in _LITERAL.finditer(text) for place in range(match.start() + 1, match.end())}
+    quoted |= {place for span in find_literals(text) for place in range(span.start + 1, span.end)}
     marks = find_list_marks(text) if "\n" in text else []  # a list stays one, since the question may have asked for it
     listing = {place for mark in marks for place in range(mark.line_start, mark.end)}
     used, in_names, last = set(read_senses(text)), _find_names(text), Phrase(-1, "", "")

@@ -85,7 +85,7 @@ def describe_conditions(rows: Rows, settings: Settings, writer: ModelOptions, ju
         writer="writer" if writer.model else "self",
         encoder=outline_encoder(rows.encoder),
         prompts=prompts,
-        verify=outline_reader(judge, is_lab=settings.tier == "lab", can_entail=rows.is_english),
+        verify=outline_reader(judge, is_lab=settings.tier == "lab"),
     )
 
 

@@ -6,20 +6,33 @@ from collections.abc import Iterator
 from refinery.checks.worked.closing import FORMS, find_common_form
 from refinery.checks.worked.equations import CALCULATOR_NOTE
 from refinery.recipe.cleaning import CURES, write_stripping
+from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.outline import Entry
+from refinery.recipe.refine.graph import FIRST_STEP
 from refinery.recipe.rows import Rows
+from refinery.recipe.sections import JudgeOptions
 
 FORM_SAMPLE = 200
 """Answers that tell a file's form."""
 
 
 def describe_solving(rows: Rows, *, has_writer: bool = False) -> str:
-    order = "The model solves each problem by itself, and if that fails with the reference in view"
+    order = "The model solves each problem by itself"
     order = "The writer solves each problem with the reference in view" if has_writer else order
     form = find_common_form([row.answer for row in rows.sample[:: len(rows.sample) // FORM_SAMPLE + 1]])
     restored = f", and gets the file's form ({FORMS[form]})" if form else ""
     needs = f"A solution needs the right result, its working, true equations and its unit{restored}"
     return f"{order}. {needs}; else the row keeps its answer"
+
+
+def describe_guiding(judge: JudgeOptions, writer: ModelOptions) -> str:
+    """`writer`: the model that solves the problems."""
+    again = "Where it fails, it tries again with the reference in view"
+    accept = f"--set graph.{FIRST_STEP}.unchecked=pass"
+    if judge.model or writer.url:
+        who = "the judge" if judge.model else "it"
+        return f"{again}, provided that {who} passes a trial as the judge of such solutions ({accept} needs none)."
+    return f"It is not shown the reference, since only a --judge can check such a solution ({accept} needs none)."
 
 
 def _find_notes(rows: Rows) -> list[str]:

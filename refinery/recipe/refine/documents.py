@@ -156,7 +156,7 @@ def write_questions_spec(
         local = fit_writer(model, rows, overrides, target, log, may_search=False, least_tokens=REPLY_TOKENS)
         models = merge_blocks(sections.outline_models(model, local.settings, judge), local.premises)
     is_lab = local is not None and local.settings.tier == "lab"
-    check = outline_reader(judge, is_lab=is_lab, can_entail=rows.is_english, on_trial=None if local else "self")
+    check = outline_reader(judge, is_lab=is_lab, on_trial=None if local else "self")
     for line in _describe_plan(check):
         log(line)
     source = Block(path=path, **rows.columns.keys, passage_words=Entry(150, "less for a writer with a short context"))
@@ -194,11 +194,11 @@ def _outline_steps(check: dict[str, Any], settings: Settings | None) -> Block:
 
 def _describe_plan(check: dict[str, Any]) -> Iterator[str]:
     yield "The writer asks about each passage, and then about the sentences that no question has reached."
-    plain = "rules alone" if {"unchecked", "cross_encoder"} & set(check) else "rules, then by entailment"
+    plain = "rules alone" if "cross_encoder" in check else "rules, then by entailment"
     if check.get("judge") == "judge":
         plain = "rules, then by the judge"
     elif check.get("judge"):
-        plain += f", or by the writer itself if it does better as a judge of {len(KNOWN_PAIRS)} known pairs"
+        plain += f", or by the writer itself if it passes as a judge of {len(KNOWN_PAIRS)} known pairs"
     yield f"Each answer is checked against its passage by {plain}; a pair that fails is left out."
     if not can_embed():
         yield f"The questions get no further wordings, since an encoder must check those: {install_command('embed')}"

@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from refinery.lab import PROMPTS
-from refinery.models.local.entailment import LARGE
 from refinery.ops._auto import are_calculations
 from refinery.recipe.outline import Block, Entry
 from refinery.recipe.refine.purposes import (
@@ -41,7 +40,7 @@ class Writer:
     is_large: bool = False
     """A local one with the time for a copy edit beside its paraphrases."""
     is_strict: bool = False
-    """It gets enough rows past the large cross-encoder."""
+    """Its rewrites are good enough to be saved by restoring a sentence."""
     is_constrained: bool = False
 
 
@@ -61,6 +60,10 @@ def outline_solving(judge: JudgeOptions, writer: Writer, data: str) -> Block:
     check = {"op": "faithfulness_filter"}
     if judge.model:
         check["judge"] = "judge"
+    if judge.model and writer.name == "self":
+        first["guided_judge"] = "judge"
+    elif writer.is_served and writer.name != "self":
+        check.setdefault("judge", writer.name)
     reading = "Rules cannot see a step that is wrongly reasoned; a `judge` here reads for that."
     return _chain({FIRST_STEP: (first, ""), LAST_STEP: (check, reading)}, data)
 
@@ -85,8 +88,8 @@ def outline_rewording(
         steps[wording_step] = {"op": "lexical_filter", "mere_copies": False}, "a light edit will do"
     if writer.tier != "lab":
         steps |= {name: (keys, "") for name, keys in outline_form_filters(purpose).items()}
-    check = outline_check(rows, judge, purpose, writer)
-    has_rules_alone = not judge.model and (writer.tier == "lab" or not can_entail(rows, purpose))
+    check = outline_check(judge, purpose, writer)
+    has_rules_alone = not judge.model and writer.tier == "lab"
     if purpose.lowers_loss and rows.kind in ("decisions", "prose") and rows.answers.rule:
         steps["verified"] = {"op": "check_answer"}, "the rewrite gives the row's answer"
     elif purpose.lowers_loss and has_rules_alone and is_trained_on:
@@ -129,22 +132,15 @@ def _outline_drafts(purpose: RewritePurpose, writer: Writer) -> dict[str, Any]:
     return keys | {"max_tokens": writer.max_tokens}
 
 
-def outline_check(rows: Rows, judge: JudgeOptions, purpose: RewritePurpose, writer: Writer) -> dict[str, Any]:
+def outline_check(judge: JudgeOptions, purpose: RewritePurpose, writer: Writer) -> dict[str, Any]:
     """Return the keys of a `faithfulness_filter`. A served writer may do as a judge."""
     on_trial = writer.name if writer.is_served else None
-    reader = outline_reader(judge, is_lab=writer.tier == "lab", can_entail=can_entail(rows, purpose), on_trial=on_trial)
-    if writer.is_constrained:  # the small one overlooks such a rewrite's slips, and doubts many right sentences
-        reader["cross_encoder"] = LARGE
-    elif writer.is_strict:
-        reader["second_cross_encoder"] = LARGE
-    return outline_terms(purpose) | reader
+    return outline_terms(purpose) | outline_reader(judge, is_lab=writer.tier == "lab", on_trial=on_trial)
 
 
-def outline_reader(
-    judge: JudgeOptions, *, is_lab: bool, can_entail: bool, on_trial: str | None = None
-) -> dict[str, Any]:
-    """Return the keys that say what reads a rewrite. The cross-encoder does not know the lab's words. In another
-    language it reads nothing, so that without a judge the rules have to do. `on_trial`: a model to try as a judge."""
+def outline_reader(judge: JudgeOptions, *, is_lab: bool, on_trial: str | None = None) -> dict[str, Any]:
+    """Return the keys that say what reads a rewrite. No cross-encoder knows the lab's words. `on_trial`: a model to
+    try as a judge."""
     keys: dict[str, Any] = {"cross_encoder": None} if is_lab else {}
     if judge.model:
         return keys | {"judge": "judge"}
@@ -152,10 +148,4 @@ def outline_reader(
         keys["judge"] = on_trial
     if on_trial not in (None, "self"):  # that one is tried by default
         keys["judge_trial"] = True
-    if not (is_lab or can_entail):
-        keys["unchecked"] = "pass"
     return keys
-
-
-def can_entail(rows: Rows, purpose: RewritePurpose) -> bool:
-    return purpose.language == SAME and rows.is_english

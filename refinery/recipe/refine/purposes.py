@@ -41,6 +41,8 @@ class RewritePurpose:
     """Claims that may be "added" or "dropped"."""
     language: str = SAME
     """Or a code, or ANY if it changes to one that has none."""
+    script: str | None = None
+    """Of Chinese."""
     layout: tuple[Part, ...] = get_args(Part)
     must_differ: bool = False
     """A light edit is no use."""
@@ -93,9 +95,9 @@ def _translate_into(language: str) -> RewritePurpose:
     name = next((name.title() for name, code in LANGUAGES.items() if code == language.lower()), language)
     task = f"Translate the text into {_quote(name)}. Add nothing and leave nothing out; digits stay digits.{LAYOUT}"
     code = _find_code(language) or ANY
-    return RewritePurpose(
-        f"is translated into {name}", "faithful", TASK.format(task=task), language=code, is_greedy=True
-    )
+    script = next((each for each in ("simplified", "traditional") if each in words(language)), None)
+    purpose = RewritePurpose(f"is translated into {name}", "faithful", TASK.format(task=task), is_greedy=True)
+    return replace(purpose, language=code, script=script if code == "zh" else None)
 
 
 def _follow(instruction: str, are_english: bool) -> RewritePurpose:
@@ -147,7 +149,9 @@ def outline_form_filters(purpose: RewritePurpose) -> dict[str, dict[str, Any]]:
     if purpose.max_length:
         steps["shorter"] = {"op": "length_filter", "unit": "characters", "max_ratio": purpose.max_length}
     if purpose.language not in (SAME, ANY):
-        wanted = {"languages": [purpose.language]}
+        wanted: dict[str, Any] = {"languages": [purpose.language]}
+        if purpose.script:
+            wanted["script"] = purpose.script
         steps["in_language"] = {"op": "language_filter", **wanted, "min_confidence": SURE_LANGUAGE}
     return steps
 

@@ -139,7 +139,7 @@ def refine_file(
     partly = _count_partly_reworded(store, last.step) if wants_new_words else 0
     notes = {
         "of the refined rows are reworded in part, and keep a whole sentence of their reference": partly,
-        "rewrites are not in English, and only rules checked them; --judge names a model that reads them": passing,
+        "rewrites were checked by rules alone; --judge names a model that reads them": passing,
     }
     said = [f"{count:,} {note}" for note, count in notes.items() if count] + written.notes
     return RefinedFile(target, spec, fate(store, last.step), reasons, _choose_rows(store, last.lineage), said)

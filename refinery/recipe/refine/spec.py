@@ -26,6 +26,7 @@ from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.refine.graph import (
+    FIRST_STEP,
     LAST_STEP,
     Writer,
     asks_for_solutions,
@@ -108,10 +109,14 @@ def write_refining_spec(
         raise UserError("--fuse merges each rewrite with its reference, which undoes this --purpose; leave one out")
     writer = writer.find_at_server("model")
     judge = find_judge(judge, writer)
+    if chosen.instruction and not (judge.model or writer.url or _read_key(overrides, LAST_STEP, "unchecked")):
+        cure = f"name one with --judge, or accept unchecked texts with --set graph.{LAST_STEP}.unchecked=pass"
+        raise UserError(f"--purpose: only a judge can tell whether the instruction was followed; {cure}")
     turns = ["Of a dialogue, only the last answer is reworded."] * rows.has_turns
     solves = asks_for_solutions(rows, chosen) and not (fuse or _read_preset(overrides))
-    plan = [describe_purpose(chosen), describe_checks(rows, chosen, judge, writer)]
-    plan = [f"{solving.describe_solving(rows)}.", *["The judge reads it too."] * bool(judge.model)] if solves else plan
+    plan = [describe_purpose(chosen), describe_checks(chosen, judge, writer)]
+    if solves:
+        plan = [f"{solving.describe_solving(rows)}.", solving.describe_guiding(judge, writer)]
     for line in [
         describe_example(rows),
         *rows.columns.notes,
@@ -130,7 +135,7 @@ def write_refining_spec(
         graph = outline_solving(judge, drafting, "source")
     else:
         graph = outline_rewording(rows, chosen, judge, drafting, "source", is_trained_on=False)
-        graph |= _outline_fusion(rows, chosen, judge, drafting, fuse=fuse)
+        graph |= _outline_fusion(chosen, judge, drafting, fuse=fuse)
     graph |= solving.outline_stripping(rows, list(graph)[-1])
     steps = Block(graph=graph, limits=Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer"))
     if is_new_purpose:
@@ -186,11 +191,15 @@ def fit_writer(
 
 def _read_preset(overrides: Sequence[str]) -> str | None:
     """The steps after the first depend on its preset, so the user's is needed before there is a spec."""
-    return parse("graph: {rewritten: {preset: null}}", "--set", overrides).data["graph"]["rewritten"].get("preset")
+    return _read_key(overrides, FIRST_STEP, "preset")
+
+
+def _read_key(overrides: Sequence[str], step: str, key: str) -> str | None:
+    return parse(f"graph: {{{step}: {{{key}: null}}}}", "--set", overrides).data["graph"][step].get(key)
 
 
 def _is_strict(settings: Settings, rows: Rows) -> bool:
-    """The search is tuned for a large writer, and small ones get too few rows past two cross-encoders."""
+    """The search is tuned for a large writer, and its thesaurus is English."""
     return settings.parameters >= LARGE_WRITER and rows.is_english
 
 
@@ -221,11 +230,11 @@ def describe_writer(rows: Rows, purpose: RewritePurpose, local: LocalWriter | No
     )
 
 
-def _outline_fusion(rows: Rows, purpose: RewritePurpose, judge: JudgeOptions, writer: Writer, *, fuse: bool) -> Block:
+def _outline_fusion(purpose: RewritePurpose, judge: JudgeOptions, writer: Writer, *, fuse: bool) -> Block:
     """The steps after the check. A server gives no likelihoods to pick by."""
     graph, last = Block(), LAST_STEP
     if fuse:
-        verify = outline_check(rows, judge, purpose, writer)
+        verify = outline_check(judge, purpose, writer)
         fusion = {"op": "fuse", "from": last, "verify": verify, "max_tokens": writer.max_tokens}
         if writer.tier == "lab":
             fusion |= {"preset": "faithful", "prompt": PROMPTS["fuse"]}

@@ -1,6 +1,7 @@
 """Fill in every key of a spec that is `auto`."""
 
 from functools import partial
+from typing import Any
 
 from refinery.params import OpParams
 from refinery.spec.auto.anchors import resolve_anchors
@@ -9,7 +10,8 @@ from refinery.spec.auto.methods import resolve_methods
 from refinery.spec.auto.resolver import AutoValues, Resolver
 from refinery.spec.auto.select import resolve_select
 from refinery.spec.auto.split import resolve_splits
-from refinery.spec.spec import Spec
+from refinery.spec.auto.survey import Survey
+from refinery.spec.spec import Spec, list_steps_behind
 
 
 def resolve_auto(spec: Spec, recorded: AutoValues | None = None, *, is_final: bool = False) -> Resolver:
@@ -29,4 +31,13 @@ def resolve_auto(spec: Spec, recorded: AutoValues | None = None, *, is_final: bo
 def _resolve_steps(resolver: Resolver) -> None:
     for name, step in resolver.spec.graph.items():
         if isinstance(step.params, OpParams) and (rows := resolver.survey(name)):
-            resolver.fill_params(("graph", name), step, partial(step.params.choose_auto, rows))
+            resolver.fill_params(("graph", name), step, partial(_choose_for_step, resolver.spec, name, rows))
+
+
+def _choose_for_step(spec: Spec, name: str, rows: Survey) -> dict[str, Any]:
+    params: Any = spec.graph[name].params
+    chosen = params.choose_auto(rows)
+    presets = [getattr(step.params, "preset", None) for step in list_steps_behind(spec, name) if step.op == "rewrite"]
+    if spec.graph[name].op == "faithfulness_filter" and "worked" in presets:
+        chosen["guided"] = True
+    return chosen
