@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from refinery.checks.faithfulness import KNOWN_PAIRS, Faithfulness, Support, Texts, write_request
+from refinery.checks.faithfulness import KNOWN_PAIRS, KNOWN_SOLUTIONS, Faithfulness, Support, Texts, write_request
 from refinery.graph.steps import readings
 from refinery.params import marked
 from refinery.plan.longest_prompts import AROUND, CHARACTERS
@@ -97,6 +97,8 @@ def _forecast_step(spec: Spec, step: StepPlan, row: _MeanRow) -> StepForecast:
     else:
         template, reply = getattr(params, "prompt", None) or "", row.answer
         texts = 1 + (step.op == "fuse")
+    if getattr(params, "guided_judge", None) and not step.answered:
+        requests += len(KNOWN_SOLUTIONS)
     if step.op == "questions":  # a question for each sentence, and the sentence again
         reply *= 2
     elif isinstance(params, Support):

@@ -1,110 +1,72 @@
-"""What `refinery refine` makes of 60 rows of Dolly and MedMCQA with a real writer (results/writers.md).
+"""What `refinery refine` makes of 30 short answers with a real writer.
 
-    python -m tests.bench.writers MODEL FOLDER    # resumes; reads the folder in REFINERY_DATA
-    python -m tests.bench.writers                 # the table
+    python -m tests.bench.writers TITLE MODEL FOLDER [KEY=VALUE ...]    # resumes; MODEL may be a server's URL
+    python -m tests.bench.writers                                       # prints the table, and fills it into the manual
 
-The run stays in FOLDER, so that the rewrites can be read. results/writers.json has each refined row's place, losses and
-overlap, and no text. Its `wrong` lists the places that a model labelled as wrong on reading; a new run empties it.
+The answers are the first English ones of up to 45 words in data/paraphrases.jsonl, on which nothing was chosen.
+results/writers.json has each delivered text. Its `wrong` names those that a model labelled as wrong on reading, with
+the fault; a new run takes it out.
 """
 
 import json
-import math
-import os
-import random
+import re
 import sys
+import time
 from contextlib import chdir
 from pathlib import Path
 from statistics import fmean
 
-from refinery.diagnostics._numbers import wilson
 from refinery.recipe.refine.refine_file import refine_file
-from refinery.store.store import Store
 from refinery.text.words import rouge_l, words
+from tests.bench.faithfulness import format_share
 
-RESULTS = Path(__file__).parent / "results" / "writers.json"
-WORDS = (range(61), *(range(least, least + 6) for least in range(61, 103, 6)))
-"""Of a question with its answer, so that a model of 3B gets through the rows on a CPU. The longer ones come last."""
-MIN_ANSWER_WORDS = 8
-TAKEN = range(890, 920)
-"""Of each shuffled set. A stored result is of the rules before any was chosen on its rows: 890 to 920 for the 3B, and
-230 to 260 for Granite. No rule was chosen on later rows."""
-REFINED = """SELECT r.position, r.reference, r.response, o.scores, r.id IN (
-                 SELECT id FROM current_outcomes WHERE step = 'restored' AND reason = 'ok'
-             ) AS is_restored FROM current_rows r
-             JOIN current_outcomes o USING (step, id)
-             WHERE step = 'likeliest' AND r.response <> r.reference ORDER BY 1"""
-
-
-def read_dolly(data):
-    rows = json.loads((data / "dolly" / "dolly_train.json").read_text("utf-8"))
-    return [{"question": f"{row['instruction']}\n\n{row['input']}".strip(), "answer": row["output"]} for row in rows]
-
-
-def read_medmcqa(data):
-    """The answer is the right option, followed by the explanation."""
-    rows = []
-    for row in map(json.loads, (data / "medmcqa" / "medmcqa_dev.jsonl").read_text("utf-8").splitlines()):
-        options = [f"{letter.upper()}. {row[f'op{letter}']}" for letter in "abcd"]
-        if row["exp"]:
-            answer = f"{options[row['cop'] - 1].rstrip('.')}. {row['exp']}"
-            rows.append({"question": "\n".join([row["question"], *options]), "answer": answer})
-    return rows
+HERE = Path(__file__).parent.resolve()
+RESULTS = HERE / "results" / "writers.json"
+PAGE = HERE.parents[1] / "docs" / "refining.md"
+MARKED = re.compile(r"(?<=<!-- writers -->\n\n).*?(?=\n\n<!-- end -->)", re.DOTALL)
+ROWS, MAX_WORDS = 30, 45
 
 
 def draw_rows():
-    drawn = []
-    for read in (read_dolly, read_medmcqa):
-        rows = [
-            row for row in read(Path(os.environ["REFINERY_DATA"])) if len(row["answer"].split()) >= MIN_ANSWER_WORDS
-        ]
-        shuffled = []
-        for lengths in WORDS:
-            fitting = [row for row in rows if len(f"{row['question']} {row['answer']}".split()) in lengths]
-            random.Random(0).shuffle(fitting)
-            shuffled += fitting
-        drawn += [shuffled[place] for place in TAKEN]
-    return drawn
+    items = map(json.loads, (HERE / "data" / "paraphrases.jsonl").read_text("utf-8").splitlines())
+    short = [item for item in items if item["language"] == "en" and len(item["answer"].split()) <= MAX_WORDS]
+    return [{key: item[key] for key in ("id", "question", "answer")} for item in short[:ROWS]]
 
 
-def describe_row(row):
-    """`pick` scores a text by the geometric mean of its tokens' probabilities."""
-    picks, chosen = row["scores"]["picks"], row["scores"]["chosen"]
+def measure_writer(model, folder, overrides):
+    folder.mkdir(parents=True, exist_ok=True)
+    rows, started, cpu_started = draw_rows(), time.monotonic(), time.process_time()
+    with chdir(folder):
+        Path("rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows), "utf-8")
+        refined = refine_file("rows.jsonl", model, overrides=overrides)
+        written = list(map(json.loads, refined.path.read_text("utf-8").splitlines()))
     return {
-        "place": row["position"],
-        "loss": [round(-math.log(picks[index]), 3) for index in (0, chosen)],
-        "restored": row["is_restored"],
-        "rouge_l": round(rouge_l(words(row["reference"]), words(row["response"])), 3),
+        "overrides": overrides,
+        "minutes": round((time.monotonic() - started) / 60, 1),
+        "cpu_minutes": round((time.process_time() - cpu_started) / 60, 1),
+        "reasons": refined.reasons,
+        "delivered": {new["id"]: new["answer"] for old, new in zip(rows, written, strict=True) if new != old},
     }
 
 
-def measure_writer(model, folder):
-    folder.mkdir(parents=True, exist_ok=True)
-    with chdir(folder):
-        Path("rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in draw_rows()), "utf-8")
-        refined = refine_file("rows.jsonl", model)
-        rows = Store(refined.spec.store_path, read_only=True).query(REFINED)
-    return {"rows": refined.counts.of, "reasons": refined.reasons, "refined": list(map(describe_row, rows))}
-
-
-def format_share(count, n):
-    return "{} of {}, {:.0f}% [{:.0f}, {:.0f}]".format(count, n, *(100 * x for x in (count / n, *wilson(count, n))))
-
-
 def format_table():
-    lines = []
-    for model, run in json.loads(RESULTS.read_text("utf-8")).items():
-        refined = run["refined"]
-        right = "not read" if "wrong" not in run else format_share(len(refined) - len(run["wrong"]), len(refined))
-        losses = " → ".join(f"{fmean(side):.2f}" for side in zip(*(row["loss"] for row in refined), strict=True))
-        overlap = f"{fmean(row['rouge_l'] for row in refined):.2f}"
-        cells = [model.rpartition("/")[2], format_share(len(refined), run["rows"]), right, losses, overlap]
-        lines.append(f"| {' | '.join(cells)} |")
+    lines = ["| writer | rows refined | of those wrong | ROUGE-L with the reference | CPU minutes |", "|---|---|---|---|---|"]
+    references = {row["id"]: row["answer"] for row in draw_rows()}
+    for title, run in json.loads(RESULTS.read_text("utf-8")).items():
+        delivered = run["delivered"]
+        wrong = format_share(len(run["wrong"]), len(delivered)) if "wrong" in run else "not read"
+        overlap = fmean(rouge_l(words(references[name]), words(text)) for name, text in delivered.items())
+        minutes = run["cpu_minutes"] + run.get("server_cpu_minutes", 0)
+        lines.append(f"| {title} | {format_share(len(delivered), ROWS)} | {wrong} | {overlap:.2f} | {minutes:.0f} |")
     return "\n".join(lines)
 
 
 if __name__ == "__main__":
     if sys.argv[1:]:
-        measured = {sys.argv[1]: measure_writer(sys.argv[1], Path(sys.argv[2]))}
-        stored = json.loads(RESULTS.read_text("utf-8")) if RESULTS.exists() else {}
-        RESULTS.write_text(json.dumps(stored | measured) + "\n", "utf-8")
+        title, model, folder, *overrides = sys.argv[1:]
+        measured = {title: measure_writer(model, Path(folder), overrides)}
+        stored = json.loads(RESULTS.read_text("utf-8"))
+        RESULTS.write_text(json.dumps(stored | measured, indent=1, ensure_ascii=False) + "\n", "utf-8")
+    else:
+        PAGE.write_text(MARKED.sub(lambda _: format_table(), PAGE.read_text("utf-8")), "utf-8")
     print(format_table())

@@ -18,7 +18,7 @@ from refinery.spec.yaml import parse
 from refinery.templates import render
 from tests.bench.purposes import format_examples, format_purposes
 from tests.cli_tools import call
-from tests.models.server import handled_by
+from tests.models.server import handled_by, saying
 from tests.tiny import tiny_model
 
 ANSWER = "The ferry to pier {n} leeves at {n} from the old harbour, as it has always done in the summer."
@@ -49,6 +49,8 @@ def reply(prompt):
     response = prompt.rpartition("Response:\n")[2].partition("\n\n")[0]
     if "ferry to pier" not in prompt:
         return "YES" if next(right for texts, right in KNOWN_PAIRS if texts.response == response) else "NO"
+    if "Look at the number 99 in the response" in prompt:
+        return "NO"
     if "Instruction:" in prompt and "Thanks" not in response:
         return "NO\nIGNORED"
     return "NO\nDROPPED: summer" if response.startswith("It leaves") and "leave details out" not in prompt else "YES"
@@ -111,6 +113,20 @@ def test_each_purpose_delivers_what_suits_it_by_a_writer_that_passed_as_judge(pu
     assert "20 of 20 known pairs" in done.err and "judges its own texts" in done.err
     assert purpose != "shorten" or re.search(r"ratio_high \d+ \(too long beside the original\)", done.out)
     assert len(bodies) <= int(re.search(r"at most (\d+) requests", done.err)[1])
+
+
+@pytest.mark.slow
+def test_an_instruction_that_nobody_can_check_is_refused_before_a_row_is_paid_for():
+    asked, options = [], ["--purpose", "Be friendly.", "--set", "graph.faithful.cross_encoder=null"]
+    accept = "graph.faithful.unchecked=pass"
+    with saying(lambda prompt: asked.append(prompt) or ("YES" if "reply YES" in prompt else reply(prompt))) as url:
+        command = ["refine", "ferry.jsonl", "--model", "m", "--model-url", url, *options]
+        refused = call(*command)
+        assert refused.code == 2 and accept in refused.err and len(asked) == len(KNOWN_PAIRS)
+        assert call(*command, "--set", accept).code == 0 and FRIENDLY in list_delivered()
+    Path("ferry_refine.yaml").unlink()
+    local = call("refine", "ferry.jsonl", "--model", "lab", *options)
+    assert local.code == 2 and accept in local.err and not Path("ferry_refine.yaml").exists()
 
 
 @pytest.mark.slow

@@ -47,11 +47,19 @@ def test_the_support_is_what_the_answer_is_made_of(question, answer, support):
     assert find_support(question, answer, split_statements(PASSAGE)) == support
 
 
+def test_a_pair_keeps_its_passages_language_unless_it_is_a_translation(check):
+    pair = "An welchem Tag werden die Hütten gereinigt?", "Die Hütten werden an jedem Montag gereinigt."
+    assert check(*pair, verdict="YES").reason == "wrong_language"
+    assert check(*pair, verdict="YES", translation=True).reason == "ok"
+
+
 def test_an_answer_is_read_in_one_direction_and_without_its_question(check):
     outcome = check("Why are the huts cleaned for free?", answer := "The huts at Birch Camp get cleaned every Monday.")
     assert (outcome.action, outcome.example.meta["support"]) == ("kept", SENTENCES[0])
     assert {hypothesis for _, hypothesis in check.read} == {answer}
-    assert "Pack these: a torch, and a mug." in check.read[0][0]
+    assert check.read[0][0] == f"{HEADING}. {SENTENCES[0]}"
+    check("What do I pack?", "You should pack a torch and a mug.")
+    assert check.read[0][0] == "Pack these: a torch, and a mug."
     dropped = check("Why are the huts cleaned for free?", answer, entailed=0.1)
     assert (dropped.action, dropped.reason, dropped.scores["support"]) == ("dropped", "not_entailed", SENTENCES[0])
     assert len(check.read) > 1 and not any("free" in premise for premise, _ in check.read)

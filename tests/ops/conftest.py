@@ -8,6 +8,7 @@ import pytest
 
 from refinery.errors import RowError
 from refinery.models.interface import Likelihood, Reply
+from refinery.models.local.entailment import LARGE
 from refinery.records import Example
 
 
@@ -19,7 +20,8 @@ class FakeContext:
     """Called with (model, messages, continuation); gives the mean log-likelihood, or a RowError to raise."""
     vectors: dict = field(default_factory=dict)
     entailments: object = None
-    """Called with (premise, hypothesis); gives the probabilities of entailment and contradiction."""
+    """Called with (premise, hypothesis); gives the probabilities of entailment and contradiction. The second
+    cross-encoder is never sure, so a rule's doubt stands."""
     requests: list = field(default_factory=list)
     scored: list = field(default_factory=list)
     prepared: object = None
@@ -44,7 +46,8 @@ class FakeContext:
         return np.array([self.vectors[text] for text in texts], dtype=np.float32)
 
     async def entail(self, cross_encoder, pairs):
-        return np.array([self.entailments(*pair) for pair in pairs], dtype=np.float32)
+        probabilities = np.array([self.entailments(*pair) for pair in pairs], dtype=np.float32)
+        return probabilities.clip(max=0.85) if cross_encoder == LARGE else probabilities
 
     async def count_tokens(self, model, texts):
         return [len(text) // 2 for text in texts]

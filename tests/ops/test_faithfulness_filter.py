@@ -2,7 +2,6 @@
 
 from pathlib import Path
 
-import numpy as np
 import pytest
 
 from refinery.errors import RowError
@@ -105,7 +104,7 @@ def test_a_request_in_other_words_is_repeated_too(check):
         ("Lads shout loudly during cold evenings.", "Boys yell noisily on chilly nights.", "ok", None),
     ],
 )
-def test_rules_find_the_losses_that_entailment_overlooks(check, answer, response, reason, detail):
+def test_many_lost_words_are_a_doubt(check, answer, response, reason, detail):
     outcome = check(response, answer=answer, question="What should I know about the walk?")
     doubt = outcome.scores["doubts"][0]
     assert (outcome.reason, doubt and doubt["detail"]) == (reason, detail)
@@ -159,14 +158,6 @@ def test_a_bare_answer_is_read_with_its_question(check):
 
     outcome = check("The capital of Peru is Lima.", needs_question, answer="Lima", question="What is Peru's capital?")
     assert outcome.reason == "ok"
-
-
-def test_a_sentence_may_follow_from_the_closest_one_alone(check):
-    def confused(premise, hypothesis):
-        return OPPOSED if "Adults" in premise and "Children" in premise else SURE
-
-    answer = "Adults need a ticket. Children need a badge."
-    assert check("Adults require a ticket. Children require a badge.", confused, answer=answer).reason == "ok"
 
 
 def test_a_number_of_the_question_need_not_be_repeated_where_a_model_reads_on(check):
@@ -233,17 +224,19 @@ def test_a_unit_or_a_letter_that_no_option_has_is_no_choice(run, row, fake, repl
     assert run(rewrite, example, fake(lambda *_: reply), preset="faithful").example.response == f"B. Holly. {reply}"
 
 
-def test_the_closest_candidates_are_the_sure_ones_that_lose_and_add_the_fewest_words(run, row, fake):
+def test_the_closest_candidates_lose_and_add_the_fewest_words_and_are_read_first(run, row, fake):
     whole, reordered = "The visitors' terrace is heated and roofed.", "A roofed and heated terrace is for visitors."
     texts = ("The terrace is for visitors.", whole, f"Perhaps {whole.lower()}", reordered, f"{whole} It has 9 seats.")
-    texts += ("A large, roofed and heated terrace is for visitors.",)
-    example = row("The terrace for visitors is roofed and heated.", texts[0], QUESTION, candidates=texts)
-    ctx = fake(entailments=doubting("Perhaps", (0.6, 0.0)))
-    assert run(faithfulness_filter, example, ctx, keep="all").example.candidates == (*texts[:4], texts[5])
+    example, read = row("The terrace for visitors is roofed and heated.", texts[0], QUESTION, candidates=texts), set()
+    ctx = fake(entailments=lambda _, said: read.add(said) or SURE)
     outcome = run(faithfulness_filter, example, ctx)
-    assert outcome.example.candidates == (whole, reordered)
-    assert outcome.scores["reasons"] == ["not_closest", None, "not_closest", None, "new_number", "not_closest"]
-    assert faithfulness_filter.judgements(faithfulness_filter.Params())(outcome.scores) == [1, 1, 1, 1, 0, 1]
+    assert outcome.example.candidates == (whole, reordered) and read == {example.answer, whole, reordered}
+    assert outcome.scores["reasons"] == ["not_closest", None, "not_closest", None, "not_closest"]
+    outcome = run(faithfulness_filter, example, ctx, keep="all")
+    assert outcome.example.candidates == texts[:4]
+    assert faithfulness_filter.judgements(faithfulness_filter.Params())(outcome.scores) == [1, 1, 1, 1, 0]
+    farther = run(faithfulness_filter, example, fake(entailments=lambda _, said: UNSURE if said in texts[1::2] else SURE))
+    assert farther.scores["reasons"] == ["not_closest", "not_entailed", None, "not_entailed", "not_closest"]
 
 
 def test_a_lost_word_is_farther_than_added_ones(run, row, fake):
@@ -253,34 +246,10 @@ def test_a_lost_word_is_farther_than_added_ones(run, row, fake):
     assert outcome.example.candidates == texts[1:]
 
 
-@pytest.mark.parametrize(
-    ("first", "second", "reason", "entailment", "readers"),
-    [
-        (0.95, 0.7, "ok", 0.7, {"small", "large"}),
-        (0.7, 0.95, "ok", 0.7, {"small", "large"}),
-        (0.95, 0.2, "not_entailed", 0.2, {"small", "large"}),
-        (0.2, 0.1, "not_entailed", 0.2, {"small"}),
-    ],
-)
-def test_a_second_cross_encoder_must_agree_and_reads_only_what_passed(
-    run, row, fake, first, second, reason, entailment, readers
-):
-    ctx, asked = fake(), set()
-
-    async def entail(name, pairs):
-        asked.add(name)
-        return np.array([[{"small": first, "large": second}[name], 0.0]] * len(pairs))
-
-    ctx.entail = entail
-    names = {"cross_encoder": "small", "second_cross_encoder": "large"}
-    outcome = run(faithfulness_filter, row(REFERENCE, RIGHT, QUESTION), ctx, **names)
-    assert (outcome.reason, outcome.scores["entailment"], asked) == (reason, [entailment], readers)
-
-
 def test_the_first_faithful_candidate_wins(run, row, fake):
     wrong = f"{RIGHT} Lunch is free."
     example = row(REFERENCE, wrong, QUESTION, candidates=(wrong, RIGHT))
-    outcome = run(faithfulness_filter, example, fake(entailments=doubting("Lunch")))
+    outcome = run(faithfulness_filter, example, fake(entailments=doubting("Lunch")), keep="all")
     assert outcome.example.candidates == (RIGHT,) and outcome.scores["reasons"] == ["not_entailed", None]
 
 
@@ -307,17 +276,18 @@ def test_other_kinds_of_answer_go_by_their_own_rule(check, answer, response, rea
 )
 def test_a_list_of_names_is_in_the_language_of_the_words_around_it(check, question, opening, last, reason):
     names = "Claude Monet, Berthe Morisot, Paul Klee, Otto Dix, Frida Kahlo, Egon Schiele,"
-    outcome = check(f"{opening} {names} {last} Emil Nolde.", answer=f"{names} Emil Nolde", question=question)
+    row = {"answer": f"{names} Emil Nolde", "question": question}
+    outcome = check(f"{opening} {names} {last} Emil Nolde.", **row, multilingual_cross_encoder=None)
     assert outcome.reason == reason
 
 
-def test_another_language_is_unchecked_without_a_judge(check):
-    response = "Samt Garten kostet eine Karte 12 Euro."
-    rejected, passed = check(response, None, **GERMAN), check(response, None, **GERMAN, unchecked="pass")
+def test_another_language_is_unchecked_without_a_model_for_it(check):
+    response, row = "Samt Garten kostet eine Karte 12 Euro.", GERMAN | {"multilingual_cross_encoder": None}
+    rejected, passed = check(response, None, **row), check(response, None, **row, unchecked="pass")
     assert (rejected.action, rejected.reason, passed.reason) == ("fell_back", "unchecked", "rules_only")
     assert check(response, None, "YES", **GERMAN).scores["checked_by"] == ["judge"]
     note = faithfulness_filter.advice(faithfulness_filter.Params(), [rejected, passed])
-    assert "1 not in English fell back" in note and "`judge`" in note
+    assert "no model could read 1 rows" in note and "`judge`" in note
 
 
 def test_the_judge_reads_short_answers_too(check):
@@ -427,7 +397,7 @@ def test_allow_is_suggested_when_most_rows_fall_back_for_what_it_permits(run, ro
 
 @pytest.mark.parametrize(
     ("format_lines", "page"),
-    [(format_filters, "docs/faithfulness.md"), (format_table, "tests/bench/results/writers.md")],
+    [(format_filters, "docs/faithfulness.md"), (format_table, "docs/refining.md")],
 )
 def test_the_manuals_error_rates_are_the_stored_ones(format_lines, page):
     assert format_lines() in (Path(__file__).parents[2] / page).read_text("utf-8")

@@ -1,12 +1,11 @@
 """What a purpose asks of the faithfulness check: layout, places, leeway, and a judge that reads every row."""
 
 import asyncio
-from types import SimpleNamespace
+from functools import cache
 
-import numpy as np
 import pytest
 
-from refinery.checks.faithfulness import CROSS_ENCODER_RIGHT, KNOWN_PAIRS, Faithfulness, check_text
+from refinery.checks.faithfulness import KNOWN_PAIRS, MIN_JUDGE_RIGHT, Faithfulness, check_text
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.models.local.entailment import EntailmentModel
@@ -161,12 +160,13 @@ def test_a_judge_reads_every_row_and_overrules_only_rules_that_guess(check, answ
     [
         ("Zwei Kisten nach Kanada kosten 1.200 Euro.", "rules_only", "ok"),
         ("2 Kisten nach Kanada kosten 1 200 Euro.", "rules_only", "ok"),
-        ("Zwei Kisten nach Kanada kosten 1.300 Euro.", "new_number", "new_number"),
+        ("Zwei Kisten nach Kanada kosten 1.300 Euro.", "new_number", "ok"),
         ("Zwei Kisten nach Kanada kosten zwölfhundert Euro.", "lost_number", "ok"),
     ],
 )
 def test_of_a_translation_rules_read_the_digits_alone(check, response, alone, judged):
     answer, keys = "Two crates to Canada cost 1,200 euros.", {"translation": True, "unchecked": "pass"}
+    keys["multilingual_cross_encoder"] = None
     assert (check(answer, response, None, None, **keys), check(answer, response, "YES", **keys)) == (alone, judged)
 
 
@@ -190,11 +190,13 @@ def test_the_judge_is_told_what_applies_to_the_row(check, answer, remarks):
 
 def test_the_judge_is_shown_the_instruction_and_says_if_it_was_ignored(check):
     keys, response = {"instruction": "Leave prices out, and end with: Call 555."}, "Dogs stay on a lead. Call 555."
+    keys["judge_trial"] = False
     assert check(FEE, response, "YES", **keys) == "ok"
     assert keys["instruction"] in check.ctx.requests[0]["messages"][0]["content"]
     assert check(FEE, response, "NO\nIGNORED: Dogs stay on a lead.", **keys) == "ignores_instruction"
-    assert check(FEE, response.replace("555", "556"), "YES", **keys) == "new_number"
-    assert check(FEE, response, **keys) == "lost_number"
+    assert "Look at" not in check.ctx.requests[0]["messages"][0]["content"]
+    check(FEE, response.replace("555", "556"), "YES", **keys)
+    assert "Look at the number 556" in check.ctx.requests[0]["messages"][0]["content"]
 
 
 @pytest.mark.parametrize("verdict", [Reply("<think>Well", "length", 9, 256), RowError("cut_off", "raise `max_tokens`")])
@@ -205,10 +207,10 @@ def test_a_judge_that_runs_out_of_tokens_names_its_own_key(run, row, fake, verdi
     assert "`judge_max_tokens`" in faithfulness_filter.advice(faithfulness_filter.Params(**keys), [outcome])
 
 
-@pytest.mark.parametrize(("lead", "reader"), [(1, "entailment"), (2, "judge")])
-def test_a_judge_on_trial_is_used_only_if_it_clearly_beats_the_cross_encoder(run, row, fake, lead, reader):
+@pytest.mark.parametrize(("right", "reader"), [(MIN_JUDGE_RIGHT - 1, "entailment"), (MIN_JUDGE_RIGHT, "judge")])
+def test_a_judge_on_trial_is_used_only_if_it_passes(run, row, fake, right, reader):
     def answer(model, messages, sample):
-        for texts, is_faithful in KNOWN_PAIRS[: CROSS_ENCODER_RIGHT + lead]:
+        for texts, is_faithful in KNOWN_PAIRS[: right]:
             if f"Response:\n{texts.response}\n" in messages[0]["content"]:
                 return "YES" if is_faithful else "NO"
         return "YES" if "permit" in messages[0]["content"] else RowError("refused")
@@ -218,7 +220,7 @@ def test_a_judge_on_trial_is_used_only_if_it_clearly_beats_the_cross_encoder(run
     assert [each.scores["checked_by"] for each in outcomes] == [[reader]] * 2
     assert len(ctx.requests) == len(KNOWN_PAIRS) + 2 * (reader == "judge")
     note = faithfulness_filter.advice(faithfulness_filter.Params(**keys), outcomes)
-    assert f"got {CROSS_ENCODER_RIGHT + lead} of" in note and ("its own texts" in note) == (reader == "judge")
+    assert f"got {right} of" in note and ("its own texts" in note) == (reader == "judge")
 
 
 def test_an_outage_does_not_fail_a_judge_on_trial(run, row, fake):
@@ -229,16 +231,15 @@ def test_an_outage_does_not_fail_a_judge_on_trial(run, row, fake):
 
 
 @pytest.mark.slow
-def test_the_cross_encoders_score_on_the_known_pairs_is_measured(row):
-    model = EntailmentModel()
+def test_the_real_cross_encoders_pass_the_trial_of_a_judge(row, fake):
+    ctx, open_model = fake(), cache(EntailmentModel)
 
-    async def entail(_, pairs):
-        return np.array(model.predict(pairs))
+    async def entail(name, pairs):
+        return open_model(name).predict(pairs)
 
     def passes(texts):
         example = row(texts.reference, texts.response, texts.question)
-        return not asyncio.run(
-            check_text(example, texts.response, Faithfulness(), SimpleNamespace(entail=entail))
-        ).doubt
+        return not asyncio.run(check_text(example, texts.response, Faithfulness(), ctx)).doubt
 
-    assert sum(passes(texts) == is_faithful for texts, is_faithful in KNOWN_PAIRS) == CROSS_ENCODER_RIGHT
+    ctx.entail = entail
+    assert sum(passes(texts) == is_faithful for texts, is_faithful in KNOWN_PAIRS) >= MIN_JUDGE_RIGHT

@@ -72,3 +72,10 @@ def test_fewer_languages_make_short_texts_surer():
 def test_parameters_that_make_no_sense(params, message):
     with pytest.raises(ValueError, match=message):
         language_filter.Params(**params)
+
+
+@pytest.mark.parametrize(("script", "wanted"), [("simplified", 0), ("traditional", 1)])
+def test_a_script_of_chinese_can_be_asked_for(fake, row, run, script, wanted):
+    texts = ZH, "診所每天早上九點開門，下午五點關門，星期天除外。請提前打電話預約。"
+    outcome = run(language_filter, row(response=ZH, candidates=texts), fake(), languages=["zh"], script=script)
+    assert outcome.example.candidates == (texts[wanted],) and outcome.scores["reasons"][1 - wanted] == "wrong_script"

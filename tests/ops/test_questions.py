@@ -159,6 +159,12 @@ def test_lines(text, pairs):
     assert questions.from_lines(Reply(text, "stop", 1, 1)) == pairs
 
 
+@pytest.mark.parametrize("answer", ["Yes.", "Take these:\n\nrope and salt.", "Two.\n\n- rope\n- salt", "```\na\n\nb\n```"])
+def test_a_remark_after_the_last_answer_is_no_part_of_it(answer):
+    reply = Reply(f"Q: One?\nA: {answer}\n\nShall I write more of these?", "stop", 1, 1)
+    assert questions.from_lines(reply) == [("One?", answer)]
+
+
 def test_a_reply_that_was_cut_off_loses_its_last_pair():
     text = "Q: One?\nA: Yes.\nQ: Two?\nA: It is b"
     assert questions.from_lines(Reply(text, "length", 1, 1)) == [("One?", "Yes.")]

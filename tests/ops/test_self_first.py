@@ -3,6 +3,7 @@ from dataclasses import replace
 
 import pytest
 
+from refinery.checks.faithfulness import KNOWN_SOLUTIONS
 from refinery.errors import RowError
 from refinery.models.interface import Reply
 from refinery.ops import self_first
@@ -138,7 +139,7 @@ def test_mistakes_and_notes(fake, row, run):
 
 
 SUM = {"question": "What do 6 pens at $4 cost?", "answer": "They cost 6 * 4 = <<6*4=24>>$24.\n#### 24"}
-WORKED = {"preset": "worked", "check": "number", **prompts("self", "guided")}
+WORKED = {"preset": "worked", "check": "number", "unchecked": "pass", **prompts("self", "guided")}
 
 
 @pytest.mark.parametrize(
@@ -160,6 +161,29 @@ def test_worked_takes_only_sound_solutions_and_closes_them(fake, row, run, own, 
     response = "4 * 6 = $24\n#### 24" if reason in ("self", "guided") else SUM["answer"]
     assert (outcome.reason, outcome.example.response) == (reason, response)
     assert "<<" not in ctx.requests[-1]["messages"][0]["content"]
+
+
+@pytest.mark.parametrize(
+    ("judge", "knows_trial", "verdict", "reason", "is_guided"),
+    [
+        (None, True, "YES", "none_accepted", False),
+        ("judge", False, "YES", "none_accepted", False),
+        ("judge", True, "YES", "guided", True),
+        ("judge", True, "NO", "judged_unfaithful", True),
+        ("judge", True, "Who knows?", "unknown_verdict", True),
+    ],
+)
+def test_a_guided_solution_needs_a_judge_that_passed_its_trial(
+    fake, row, run, judge, knows_trial, verdict, reason, is_guided
+):
+    def grade(prompt):
+        known = [is_sound for texts, is_sound in KNOWN_SOLUTIONS if knows_trial and texts.response in prompt]
+        return ("YES" if known[0] else "NO") if known else verdict
+
+    example = row("She has 3 * 4 = 12 pens.\n#### 12", question="How many pens are 3 packs of 4?")
+    ctx = fake(staged(own="It is 7.", guided="Three fours make 4 * 3 = 12 pens.", grade=grade))
+    assert run(self_first, example, ctx, **WORKED | {"unchecked": "reject", "guided_judge": judge}).reason == reason
+    assert any(each["messages"][0]["content"].startswith("guided") for each in ctx.requests) == is_guided
 
 
 def test_worked_can_do_without_guided_solutions(fake, row, run):

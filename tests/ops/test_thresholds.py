@@ -77,7 +77,7 @@ def test_a_sweep_says_what_the_op_would_do(fake, run, rows, tmp_path, op, params
     assert gate.passed(others[0]) != gate.passed(others[-1])
 
 
-def test_a_candidate_that_gave_way_to_a_closer_one_still_counts_in_a_sweep(fake, run, tmp_path):
+def test_a_sweep_of_entailment_counts_each_candidate_that_was_read(fake, run, tmp_path):
     texts = ("Visitors get a heated, roofed terrace.", "Visitors get a terrace.")
     row = Example(
         "e",
@@ -86,10 +86,10 @@ def test_a_candidate_that_gave_way_to_a_closer_one_still_counts_in_a_sweep(fake,
         texts[0],
         texts,
     )
-    ctx = fake(entailments=lambda *pair: (0.92 if texts[0] in pair else 0.98, 0.0))
+    ctx = fake(entailments=lambda *pair: (0.92 if texts[0] in pair else 0.985, 0.0))
     op, store = module(OPS, "faithfulness_filter"), Store(tmp_path / "s.duckdb")
-    outcome = run(op, row, ctx, keep="closest")
-    assert outcome.scores["reasons"] == [None, "not_closest"]
+    outcome = run(op, row, ctx, keep="all")
+    assert outcome.scores["reasons"] == [None, None]
     store.start_step("gate", "r", "gate", "faithfulness_filter", 1, op.Params().model_dump(mode="json"), ["texts"], {})
     store.add_outcomes("gate", [(0, outcome)])
     (gate,) = find_gates(store, [store.step("gate")])

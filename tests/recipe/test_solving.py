@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import refinery
+from refinery.checks.faithfulness import KNOWN_SOLUTIONS
 from reports.gather.rows import gather
 from reports.sections import funnel
 from reports.view.server import Run
@@ -30,7 +31,10 @@ def read_answers():
 
 
 def solve(prompt):
-    """Right by itself (2, 3), right with the reference (4), with a false sum (5), and without working (6)."""
+    """Right by itself (2, 3), right with the reference (4), with a false sum (5), and without working (6). As a
+    judge it knows the solutions of its trial, and passes all others."""
+    if "reply YES" in prompt:
+        return "NO" if any(texts.response in prompt for texts, is_sound in KNOWN_SOLUTIONS if not is_sound) else "YES"
     n, is_guided = int(re.findall(r"do (\d+) shelves", prompt)[0]), "Known solution" in prompt
     texts = {4: "7 * 4 = 28." if is_guided else "7 + 4 = 11.", 5: "7 * 5 = 36, so 35.", 6: "42"}
     return texts.get(n, f"So 7 * {n} = \\boxed{{{7 * n}}}.")
@@ -67,6 +71,17 @@ def test_refine_takes_the_own_solution_else_a_guided_one_else_the_reference():
         spec.write_text(spec.read_text().replace("# unnoted:", "unnoted:"))
         assert shares in call(*command).out
     assert read_answers()[2:5] == [new[2], "They hold 5 * 7 = 35 jars.\n#### 35", "They hold 6 * 7 = 42 jars.\n#### 42"]
+
+
+def test_a_writer_that_fails_as_a_judge_is_not_shown_the_references():
+    write_rows(rows := list(map(make_row, range(2, 5))))
+    asked = []
+    with saying(lambda prompt: asked.append(prompt) or ("YES" if "reply YES" in prompt else solve(prompt))) as url:
+        command = ["refine", "jars.jsonl", "--model", "m", "--model-url", url]
+        done = call(*command)
+        assert read_answers()[2] == rows[2]["answer"] and not any("Known solution" in prompt for prompt in asked)
+        assert "10 of 20 known solutions" in done.err and "`unchecked: pass`" in done.err
+        assert "1 guided" in call(*command, "--set", "graph.rewritten.unchecked=pass").out
 
 
 def test_a_model_that_solves_hardly_any_is_not_paid_for_the_rest():

@@ -34,7 +34,9 @@ def find_fault(texts: Texts, leeway: Leeway, *, has_judge: bool) -> Doubt | None
     is_directed = has_judge and bool(leeway.instruction)
     fault = find_reply(texts) or find_changed_literal(texts, leeway, may_lose=leeway.may_drop or is_directed)
     if not is_directed:
-        fault = fault or find_askers_voice(texts) or find_echo(texts) or find_replaced_amount(texts)
+        fault = fault or find_askers_voice(texts) or find_echo(texts)
+    if not (is_directed or leeway.may_add or leeway.may_drop):
+        fault = fault or find_replaced_amount(texts)
     if leeway.is_translation and not is_directed:
         fault = fault or find_untranslated(texts)
     if not has_judge:
