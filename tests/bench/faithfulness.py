@@ -102,7 +102,10 @@ def format_share(count, n):
 
 def format_filters():
     """The table in docs/faithfulness.md. The time is that of a faithful text, which is read to its end."""
-    lines = ["| texts | flawed ones passed | faithful ones rejected | words | CPU seconds a row |", "|---|---|---|---|---|"]
+    lines = [
+        "| texts | flawed ones passed | faithful ones rejected | words | CPU seconds a row |",
+        "|---|---|---|---|---|",
+    ]
     results = json.loads(RESULTS.read_text())
     for name, (title, *_) in SETS.items():
         cells = [title]

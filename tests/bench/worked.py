@@ -55,7 +55,7 @@ RESULTS = Path(__file__).parent / "results" / "worked"
 PAGE = Path(__file__).parents[2] / "docs" / "worked.md"
 MARKED = re.compile(r"(?<=<!-- worked -->\n).*?(?=<!-- end -->)", re.DOTALL)
 MODEL, RULE = GRANITE, "number"
-OVERRIDES = [*BFLOAT16, "evaluate.skill_items=all", "evaluate.max_tokens=512"]
+OVERRIDES = [*BFLOAT16, "evaluate.skill_items=all", "evaluate.max_tokens=512", "graph.rewritten.unchecked=pass"]
 SEEN_ROWS, ROWS, TEST_ITEMS = 4000, 556, 600
 ARMS = (BASE, "sft", "sft_refined", "anchored")
 PIECES = ("refine", *ARMS)

@@ -50,7 +50,10 @@ def measure_writer(model, folder, overrides):
 
 
 def format_table():
-    lines = ["| writer | rows refined | of those wrong | ROUGE-L with the reference | CPU minutes |", "|---|---|---|---|---|"]
+    lines = [
+        "| writer | rows refined | of those wrong | ROUGE-L with the reference | CPU minutes |",
+        "|---|---|---|---|---|",
+    ]
     references = {row["id"]: row["answer"] for row in draw_rows()}
     for title, run in json.loads(RESULTS.read_text("utf-8")).items():
         delivered = run["delivered"]

@@ -235,7 +235,9 @@ def test_the_closest_candidates_lose_and_add_the_fewest_words_and_are_read_first
     outcome = run(faithfulness_filter, example, ctx, keep="all")
     assert outcome.example.candidates == texts[:4]
     assert faithfulness_filter.judgements(faithfulness_filter.Params())(outcome.scores) == [1, 1, 1, 1, 0]
-    farther = run(faithfulness_filter, example, fake(entailments=lambda _, said: UNSURE if said in texts[1::2] else SURE))
+    farther = run(
+        faithfulness_filter, example, fake(entailments=lambda _, said: UNSURE if said in texts[1::2] else SURE)
+    )
     assert farther.scores["reasons"] == ["not_closest", "not_entailed", None, "not_entailed", "not_closest"]
 
 

@@ -210,7 +210,7 @@ def test_a_judge_that_runs_out_of_tokens_names_its_own_key(run, row, fake, verdi
 @pytest.mark.parametrize(("right", "reader"), [(MIN_JUDGE_RIGHT - 1, "entailment"), (MIN_JUDGE_RIGHT, "judge")])
 def test_a_judge_on_trial_is_used_only_if_it_passes(run, row, fake, right, reader):
     def answer(model, messages, sample):
-        for texts, is_faithful in KNOWN_PAIRS[: right]:
+        for texts, is_faithful in KNOWN_PAIRS[:right]:
             if f"Response:\n{texts.response}\n" in messages[0]["content"]:
                 return "YES" if is_faithful else "NO"
         return "YES" if "permit" in messages[0]["content"] else RowError("refused")

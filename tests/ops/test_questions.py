@@ -159,7 +159,9 @@ def test_lines(text, pairs):
     assert questions.from_lines(Reply(text, "stop", 1, 1)) == pairs
 
 
-@pytest.mark.parametrize("answer", ["Yes.", "Take these:\n\nrope and salt.", "Two.\n\n- rope\n- salt", "```\na\n\nb\n```"])
+@pytest.mark.parametrize(
+    "answer", ["Yes.", "Take these:\n\nrope and salt.", "Two.\n\n- rope\n- salt", "```\na\n\nb\n```"]
+)
 def test_a_remark_after_the_last_answer_is_no_part_of_it(answer):
     reply = Reply(f"Q: One?\nA: {answer}\n\nShall I write more of these?", "stop", 1, 1)
     assert questions.from_lines(reply) == [("One?", answer)]

@@ -21,8 +21,7 @@ if TYPE_CHECKING:  # it loads duckdb, and a spec is checked without it
 DEFAULT = "MoritzLaurer/DeBERTa-v3-base-mnli-fever-anli"
 LARGE = "MoritzLaurer/DeBERTa-v3-large-mnli-fever-anli-ling-wanli"
 """It takes three times as long, and errs on other texts."""
-MULTILINGUAL = "MoritzLaurer/mDeBERTa-v3-base-xnli-multilingual-nli-2mil7"
-"""Trained also on pairs whose two sides differ in language."""
+MULTILINGUAL = "MoritzLaurer/mDeBERTa-v3-base-mnli-xnli"
 SMALL = "cross-encoder/nli-deberta-v3-small"
 """Enough to tell whether two short questions ask the same."""
 LABELS = ("entailment", "contradiction")
