@@ -6,8 +6,8 @@
 The sources are SummEdits (the part that the manual does not report on) and BEGIN, which people labelled, and Alpaca's
 answers as Llama-2-7B rewrote them, which have no labels. BEGIN's labels allow omissions.
 
-check       the ids of the pairs that pass only with the rule (`passes`) or only without it (`rejects`), by the default
-            cross-encoder, and how many pairs the rule has any effect on before that (`touched`)
+check       on how many pairs a rule fires (`touched`), and of the first of these, the ids that pass only with the rule
+            (`passes`) or only without it (`rejects`), by the default cross-encoders
 constraint  how many references get another constraint (`touched`), and the texts that only the rule allows or refuses:
             the reference itself, and the reference with each of its rewrite's edits
 """
@@ -25,7 +25,9 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from refinery.checks.faithfulness import Texts, check, entailment
+import numpy as np
+
+from refinery.checks.faithfulness import Faithfulness, Texts, check, rules
 from refinery.models.encoder import DEFAULT, Encoder
 from refinery.models.local.constraint import Matcher
 from refinery.models.local.entailment import EntailmentModel
@@ -34,26 +36,29 @@ from tests.bench.faithfulness import read_pairs
 
 RESULTS = Path(__file__).parent / "results" / "rules.json"
 NEVER = re.compile(r"(?!)")
+open_model = cache(EntailmentModel)
 ALPACA = "alpaca_train", "distilled_alpaca"
 CONSTRAINED_PAIRS, CONSTRAINED_WORDS, EDITS = 150, 80, 4
 
 
-def nothing(*_):
+def nothing(*_, **__):
     return None
 
 
 F, C = "refinery.checks.faithfulness.", "refinery.ops._constrained."
 CHECK = {
-    "speaks_to_reference": {F + "rules.find_reply": nothing},
-    "speaks_as_asker": {F + "rules.find_askers_voice": nothing},
-    "repeats_question": {F + "rules.find_echo": nothing},
-    "numbers": {F + "rules._find_number": nothing},
-    "names": {F + "rules._find_name": nothing},
-    "lost_words": {F + "check.find_lost_words": nothing},
-    "steps and cells": {F + "rules.find_moved_step": nothing, F + "rules.find_moved_cell": nothing},
-    "courtesies": {F + "check.strip_courtesies": lambda text, **_: text},
-    "fragments": {F + "entailment.is_within": nothing},
+    "speaks_to_reference": ["find_reply"],
+    "speaks_as_asker": ["find_askers_voice"],
+    "repeats_question": ["find_echo"],
+    "addresses and placeholders": ["find_changed_literal"],
+    "replaced amounts": ["find_replaced_amount"],
+    "numbers": ["find_new_number", "find_lost_number"],
+    "names": ["find_new_name"],
+    "lost_words": ["find_lost_words"],
+    "steps and cells": ["find_moved_step", "find_moved_cell"],
 }
+READ_PAIRS, READ_WORDS = 8, 80
+"""Of each rule and source: the shorter pairs, so that a CPU gets through them."""
 CONSTRAINT = {
     "items stay apart": {C + "slots.BINDING": ()},
     "needed grammar": {C + "slots.NEEDED": set()},
@@ -100,28 +105,38 @@ def read_sources():
 
 
 def read_by_rules(texts):
-    """Return False for a rejection, else the claims that must be entailed."""
-    if (ruled := check.check_rules(texts, "entailment")).doubt or ruled.by == "kind":
-        return False if ruled.doubt else ()
-    texts = check.remove_choice(check._strip_courtesies(texts))
-    return not check.find_lost_words(texts) and tuple((c.premises, c.hypothesis) for c in entailment.list_claims(texts))
+    return check.check_rules(texts, "entailment").doubt or rules.list_doubts(texts)
+
+
+@cache
+def predict(name, pair):
+    return open_model(name).predict([pair])[0]
+
+
+def passes(texts):
+    async def entail(name, pairs):
+        return np.array([predict(name, pair) for pair in pairs])
+
+    ctx = SimpleNamespace(entail=entail, remembered={})
+    return asyncio.run(check.check_texts(texts, Faithfulness(keeps_layout=()), ctx)).doubt is None
 
 
 def measure_check(pairs):
-    model = EntailmentModel()
-    entails = cache(lambda *pair: model.predict([pair])[0, 0] >= check.MIN_ENTAILMENT)
-
-    def passes(read):
-        return read is not False and all(any(entails(each, said) for each in premises) for premises, said in read)
-
     base = {key: read_by_rules(texts) for key, texts in pairs.items()}
     yield "all", {"pairs": len(pairs)}
-    for rule, replacements in CHECK.items():
-        with switch_off(replacements):
-            touched = {key: read for key, texts in pairs.items() if (read := read_by_rules(texts)) != base[key]}
-        changed = [key for key, read in touched.items() if passes(read) != passes(base[key])]
-        passing = [key for key in changed if passes(base[key])]
-        yield rule, {"touched": len(touched), "passes": passing, "rejects": [k for k in changed if k not in passing]}
+    for rule, functions in CHECK.items():
+        with switch_off({f"{F}rules.{name}": nothing for name in functions}):
+            touched = [key for key, texts in pairs.items() if read_by_rules(texts) != base[key]]
+            short = [
+                key for key in touched if len(f"{pairs[key].reference} {pairs[key].response}".split()) <= READ_WORDS
+            ]
+            without = {key: passes(pairs[key]) for key in short[:READ_PAIRS]}
+        changed = [key for key in without if passes(pairs[key]) != without[key]]
+        effect = {"touched": len(touched), "read": len(without)}
+        yield (
+            rule,
+            effect | {"passes": [k for k in changed if not without[k]], "rejects": [k for k in changed if without[k]]},
+        )
 
 
 def list_edited(texts):

@@ -147,23 +147,23 @@ def test_a_limit_is_said_and_the_unread_rows_stay(writer: list[str]) -> None:
 @pytest.mark.parametrize(
     ("family", "is_large", "expected"),
     [
-        (None, True, ("closer", 2, False, None, "reworded")),
-        ("Llama", False, ("closer", 2, False, None, "reworded")),
-        ("Llama", True, ("constrained", 1, False, None, "restored")),
-        ("Gemma 2", True, ("closer", 4, True, "cross-encoder/nli-deberta-v3-large", "restored")),
+        (None, True, ("closer", 2, False, "reworded")),
+        ("Llama", False, ("closer", 2, False, "reworded")),
+        ("Llama", True, ("constrained", 1, False, "restored")),
+        ("Gemma 2", True, ("closer", 4, True, "restored")),
     ],
     ids=["served", "small", "large", "large, with a window"],
 )
-def test_a_large_local_writer_is_constrained_or_checked_twice(writer, monkeypatch, family, is_large, expected):
+def test_a_large_local_writer_is_constrained_or_gets_sentences_restored(
+    writer, monkeypatch, family, is_large, expected
+):
     monkeypatch.setattr("refinery.recipe.refine.spec.LARGE_WRITER", 1 if is_large else 1e9)
     if family:
         make_family(family, Path("weights"))
     model = ModelOptions("./weights") if family else ModelOptions(writer[1], writer[3])
     graph = write_refining_spec("bus.jsonl", model, JudgeOptions(), RowOptions(), [], fuse=True, log=print).graph
-    readers = {graph["faithful"].params.second_cross_encoder, graph["fused"].params.verify.second_cross_encoder}
     rewrite = graph["rewritten"].params
-    assert (rewrite.preset, rewrite.samples, rewrite.copy_edit, *readers, *graph["faithful"].upstream) == expected
-    assert graph["faithful"].params.cross_encoder.endswith("large") == (rewrite.preset == "constrained")
+    assert (rewrite.preset, rewrite.samples, rewrite.copy_edit, *graph["faithful"].upstream) == expected
     assert any("reverted" in step.upstream for step in graph.values()) == (rewrite.preset == "constrained")
 
 
