@@ -6,12 +6,16 @@ import json
 import lzma
 from pathlib import Path
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from refinery.data.content import open_zstd
 from refinery.data.formats.write_back import Written, write_back
 from refinery.data.settings import SourceSpec
 from refinery.errors import UserError
+from tests.cli_tools import call
+from tests.models.server import saying
 
 QUESTION, OLD, NEW = "When is high tide?", "The tide is high at noon.", 'It\'s high,\n"at" noon.'
 HEADERLESS = {"layout": "headerless", "prompt": "{{ column1 }}", "answer": "{{ column2 }}"}
@@ -171,7 +175,6 @@ SHAPES = {
     "passage": (lambda text: pair(text) | {"text": f"Tables: {OLD}"}, "old answer in the column text"),
     "original": (lambda text: pair(text) | {"original": OLD}, "old answer in the column original"),
     "later turn": (lambda text: {"messages": [*chat(text), {"role": "user", "content": f"{OLD} Why?"}]}, "old answer"),
-    "tokens": (lambda text: pair(text) | {"input_ids": [4, 2]}, "old answer in the column input_ids"),
 }
 
 
@@ -186,6 +189,22 @@ def test_the_answer_is_replaced_and_a_copy_renewed_or_named(name: str) -> None:
 @pytest.mark.parametrize(("other", "notes"), [("Noon is late.", 0), ("No", 1)])
 def test_a_short_answer_inside_another_text_is_no_copy(other: str, notes: int) -> None:
     assert len(rewrite(".jsonl", json.dumps(pair("No") | {"note": other}).encode(), [NEW])[1].notes) == notes
+
+
+def test_a_row_that_has_its_answer_as_tokens_is_refused() -> None:
+    with pytest.raises(UserError, match=r"a.jsonl.*input_ids.*tokenize"):
+        rewrite(".jsonl", json.dumps(pair(OLD) | {"input_ids": [4, 2]}).encode(), [NEW])
+    assert not Path("b.jsonl").exists()
+
+
+@pytest.mark.slow
+def test_refine_refuses_tokens_before_any_request() -> None:
+    rows = [pair(f"Tide {n} is high at noon, and low six hours later.") | {"input_ids": [4, 2]} for n in range(9)]
+    pq.write_table(pa.Table.from_pylist(rows), "a.parquet")
+    asked: list[str] = []
+    with saying(asked.append) as url:
+        done = call("refine", "a.parquet", "--model", "m", "--model-url", url, "--answers", "prose")
+    assert done.code == 2 and "would keep the old answer" in done.err and not asked, done.err
 
 
 def test_a_chat_in_a_cell_stays_json() -> None:

@@ -10,7 +10,7 @@ from typing import Any
 
 from refinery.checks.faithfulness import Doubt
 from refinery.data.content import unchanged
-from refinery.data.formats.write_back import write_back
+from refinery.data.formats.write_back import check_writable, write_back
 from refinery.data.sources import train_files
 from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
@@ -122,12 +122,13 @@ def refine_file(
     spec = write_refining_spec(
         rows, writer, grader, RowOptions(**options), overrides, fuse=fuse, log=progress.note, purpose=purpose
     )
+    assert spec.source is not None
+    check_writable(spec.source)
     forecast = forecast_requests(spec)
     for line in [*describe_forecast(spec, forecast), *_warn_of_unseen_answers(spec)]:
         progress.note(line)
     if dry_run:
         return PlannedFile(spec, forecast)
-    assert spec.source is not None
     with unchanged(train_files(spec.source)[0]):  # answers find their rows by position
         store = run(spec, ["refine"], progress)
     point = choose_point(read_points(store, spec, ""))

@@ -28,6 +28,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Literal
@@ -37,7 +38,7 @@ from refinery.data import Raw, files
 from refinery.data.content import Content, look, open_zstd, unchanged
 from refinery.data.formats.write_back import delimited, json_files, texts, workbook
 from refinery.data.formats.write_back.editor import APART as APART
-from refinery.data.formats.write_back.editor import Editor
+from refinery.data.formats.write_back.editor import Editor, refuse_tokens
 from refinery.data.formats.write_back.editor import replace_answer as replace_answer
 from refinery.data.formats.write_back.json_text import format_json, patch_json
 from refinery.data.formats.write_back.splicing import save_text
@@ -110,6 +111,12 @@ def place_files(sources: list[Path], folder: Path) -> dict[Path, Path]:
 
 
 # ---- writing
+
+
+def check_writable(source: SourceSpec) -> None:
+    """Raise UserError, before anything is paid for, if the first rows show that `write_back` would refuse."""
+    for raw in islice(read_raw_rows(source), 1000):
+        refuse_tokens(raw)
 
 
 def write_back(source: SourceSpec, answers: Iterable[str | None], to: Path, *, whole: bool = False) -> Written:

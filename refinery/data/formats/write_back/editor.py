@@ -12,7 +12,7 @@ from refinery.data.formats.write_back.splicing import Changes
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import plain
 from refinery.data.turns import convert, laid_open, open_nested, walk_texts, without_end
-from refinery.errors import RowError
+from refinery.errors import RowError, UserError
 from refinery.records import Message
 from refinery.templates import same
 
@@ -21,7 +21,8 @@ APART = "refined_answer"
 ANSWER_COPIES = frozenset(map(same, (*columns.ANSWERS, *columns.OTHER_ANSWERS, "generation")))
 ROW_COPIES = frozenset(map(same, (*columns.CHAT_COLUMNS, *columns.OTHER_CHATS, "text")))
 """Columns that trainers read. In another, such as `original` or `passage`, the old text may be meant to stay."""
-TOKEN_COPY = "input_ids"
+TOKEN_COPIES = frozenset({"input_ids", "completion_ids", "token_ids", "chosen_input_ids", "chosen_ids"})
+"""Columns that hold the answer as tokens. A trainer that finds one never looks at the text."""
 MIN_QUOTED = 20
 """Characters. A shorter answer stands inside other texts by chance."""
 
@@ -54,6 +55,7 @@ class Editor:
         old = _read_exchange(self.source, row)
         if old and old[1].strip() == answer.strip():
             return {}
+        refuse_tokens(raw)
         changed = old and _place_answer(self.source, row, old, answer, fixed)
         if not old or not changed:
             self.apart += 1
@@ -67,9 +69,18 @@ class Editor:
             if renewed and name not in fixed and _is_trained_copy(name, value, old):
                 row = renewed
                 self.renewed[name] += 1
-            elif name == TOKEN_COPY or (renewed and (len(old[1]) >= MIN_QUOTED or _has_text(value, old[1]))):
+            elif renewed and (len(old[1]) >= MIN_QUOTED or _has_text(value, old[1])):
                 self.stale[name] += 1
         return row
+
+
+def refuse_tokens(raw: Raw) -> None:
+    """Only the tokenizer and template that made them could renew them, and neither is known."""
+    for name, value in (raw.values or {}).items():
+        if name in TOKEN_COPIES and value not in (None, "", []):
+            problem = f"the column {name} would keep the old answer as tokens, and a trainer would learn that"
+            cure = "remove the columns of tokens, and tokenize the refined file again"
+            raise UserError(f"{raw.place}: {problem}; {cure}")
 
 
 def replace_answer(source: SourceSpec, row: dict[str, Any], answer: str) -> dict[str, Any] | None:
