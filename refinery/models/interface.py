@@ -97,6 +97,9 @@ class Counts:
     """Requests now in flight, at a server or in an in-process model."""
     cost: float = 0.0
     """USD, for models that have a price."""
+    cache_reads: int = 0
+    cache_writes: int = 0
+    """Of the prompt tokens, those that the service read from its prompt cache, and those that it wrote to it."""
 
 
 class Model(Protocol):

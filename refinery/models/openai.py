@@ -347,14 +347,15 @@ class OpenAIModel:
         if not all(0 <= count < MOST_TOKENS for count in (prompt, written, total)):
             prompt = written = total = 0
         spent = prompt, max(written, total - prompt)
-        if self.spec.price:
-            self._charge(spent, usage.get("prompt_tokens_details"), batched)
+        self._charge(spent, usage.get("prompt_tokens_details"), batched)
         return spent
 
     def _charge(self, spent: tuple[int, int], prompt_details: Any, batched: bool) -> None:
         counts, budget = self.counts, self.spec.budget
         reads = _read_count(prompt_details, "cached_tokens", spent[0])
         writes = _read_count(prompt_details, "cache_write_tokens", spent[0])
+        counts.cache_reads += reads
+        counts.cache_writes += writes
         counts.cost += self.spec.cost(*spent, batched=batched, cache_reads=reads, cache_writes=writes) or 0.0
         if budget is None:
             return

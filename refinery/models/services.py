@@ -61,7 +61,14 @@ class Services:
         for name in {self._same(name) for name in names} & self._models.keys():
             model = self._models[name]
             self._models = {other: each for other, each in self._models.items() if each is not model}
-            await model.close()
+            await self._close_model(model)
+
+    async def _close_model(self, model: CachedModel) -> None:
+        """Keep what the report needs for its price. A worker, which cannot write, has told its counts to the driver."""
+        await model.close()
+        reads, writes = model.counts.cache_reads, model.counts.cache_writes
+        if (reads or writes) and not self.store.read_only:
+            self.store.replace("prompt_cache", [{"model": model.identity, "reads": reads, "writes": writes}], [])
 
     def _same(self, name: str) -> str:
         """The first name with an equal entry, so that weights are loaded once for several names."""
@@ -117,7 +124,7 @@ class Services:
             if heir and name in kept and heir.specs[name] == self.specs[name]:
                 heir._models[name] = model.moved(heir.store, heir.journal)
             else:
-                await model.close()
+                await self._close_model(model)
         for encoder in self._encoders.values():
             encoder.close()
         for cross_encoder in self._cross_encoders.values():

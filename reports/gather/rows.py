@@ -123,6 +123,8 @@ def _compared(store: Store, steps: Sequence[Step], *, with_words: bool) -> list[
 
 _REQUESTS = """
     SELECT model, count(*) AS n, sum(prompt_tokens) AS prompt_tokens, sum(completion_tokens) AS completion_tokens,
-           count(*) FILTER (finish_reason = 'length') AS cut
-    FROM generations GROUP BY model ORDER BY model
+           count(*) FILTER (finish_reason = 'length') AS cut,
+           (SELECT sum(reads) FROM prompt_cache c WHERE c.model = g.model) AS cache_reads,
+           (SELECT sum(writes) FROM prompt_cache c WHERE c.model = g.model) AS cache_writes
+    FROM generations g GROUP BY model ORDER BY model
 """

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from evals.compare.items import ANSWERS
 from refinery.models.local.devices import format_bytes
+from refinery.models.settings import ModelSpec
 from refinery.store.store import Row
 from reports import numbers
 from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table
@@ -86,7 +87,6 @@ def _requests(data: ReportData) -> Table:
     for row in data.requests:
         name = identities.get(row["model"], "")
         described = data.spec.models.get(name)
-        cost = described.cost(int(row["prompt_tokens"] or 0), int(row["completion_tokens"] or 0)) if described else None
         rows.append(
             {
                 "Model": Mono(name or numbers.short(row["model"])),
@@ -94,14 +94,22 @@ def _requests(data: ReportData) -> Table:
                 "Prompt tokens": numbers.tokens(row["prompt_tokens"]),
                 "Answer tokens": numbers.tokens(row["completion_tokens"]),
                 "Cut": numbers.part(row["cut"], row["n"]),
-                "Price": numbers.dollars(cost),
+                "Price": numbers.dollars(_price_requests(row, described) if described else None),
             }
         )
     note = (
         "Every answered request in this store, from any run; a cached answer counts once. Cut: the answer reached "
-        "its length limit. A server that reports no token counts counts as 0."
+        "its length limit. A server that reports no token counts counts as 0. The price follows the spec's "
+        "`price` and `batch`, and what the service reported of its prompt cache."
     )
     return Table.of(rows, "Requests", note, "cost-requests")
+
+
+def _price_requests(row: Row, model: ModelSpec) -> float | None:
+    prompt, completion = int(row["prompt_tokens"] or 0), int(row["completion_tokens"] or 0)
+    # the cache also served requests that failed, which are not among these
+    reads, writes = (min(prompt, int(row[key] or 0)) for key in ("cache_reads", "cache_writes"))
+    return model.cost(prompt, completion, batched=model.batch, cache_reads=reads, cache_writes=writes)
 
 
 def _steps(data: ReportData) -> Table:

@@ -5,6 +5,7 @@ import logging
 
 import pytest
 
+import refinery
 from refinery.errors import RowError, UserError
 from refinery.models import http, open_model
 from refinery.models.http import Failure, seconds_asked
@@ -397,3 +398,22 @@ def test_tokens_of_the_prompt_cache_have_their_own_price(details, price, dollars
     usage = {"prompt_tokens": 1000, "completion_tokens": 8, "prompt_tokens_details": details}
     model.read_reply("Which bird?", Sampling(), json_bytes(whole(usage=usage)))
     assert model.counts.cost == pytest.approx(dollars)
+
+
+@pytest.mark.slow
+def test_the_report_prices_the_prompt_cache_over_all_runs(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    usage = {"prompt_tokens": 1000, "completion_tokens": 10, "prompt_tokens_details": {"cached_tokens": 800}}
+    with Faulty(lambda number, body: (200, whole(usage=usage))) as server:
+        price = "{input: 1000, cached_input: 100, output: 2000}"
+        (tmp_path / "spec.yaml").write_text(
+            f"models: {{w: {{backend: openai, model: m, base_url: '{server.url}', price: {price}}}}}\n"
+            "source: {path: rows.csv}\ngraph: {answered: {op: generate, from: source, model: w}}\n"
+        )
+        for count in (2, 5):
+            (tmp_path / "rows.csv").write_text(
+                "question,answer\n" + "".join(f"Bird {n}?,A heron\n" for n in range(count))
+            )
+            refinery.run(refinery.load_spec("spec.yaml"))
+    # five requests of 200 tokens at $0.001, 800 at $0.0001 and 10 at $0.002
+    assert "$1.50" in (tmp_path / "runs/spec/report.md").read_text()

@@ -41,6 +41,7 @@ names: name step
 outcomes: step position example_id action reason detail transient scores body response candidates fell_back split as_given
 points: point number label keys
 preferences: step against example_id rater kind first choice texts model created_at
+prompt_cache: model reads writes
 readings: key fingerprint
 run_stages: run_id stage seconds peak_bytes forecast_seconds corrected_seconds forecast_bytes
 runs: id name spec spec_digest versions status started_at finished_at overrides auto_values
@@ -137,7 +138,7 @@ def test_a_store_of_the_first_layout_is_brought_up_to_date(tmp_path: Path, monke
     names = [row["name"] for row in upgraded.query("SELECT name FROM migrations ORDER BY applied_at")]
     assert names == [
         *"initial readings preferences embeddings cells names passed costs cost_inputs choices graphs".split(),
-        *"run_stages overrides scored_thoughts".split(),
+        *"run_stages overrides scored_thoughts prompt_cache".split(),
         "later",
     ]
     assert described(path)[1] == []
