@@ -21,7 +21,7 @@ from refinery.versions import needed_by
 from trainers.job import Course
 from trainers.memory import fitting
 from trainers.memory.check import Samples, pending_methods
-from trainers.memory.inference import FEW_ROWS, Inference, choose_inference
+from trainers.memory.inference import FEW_ROWS, Inference, choose_inference, may_score_in_float32
 from trainers.memory.peak import estimate_encoders
 
 PREMISES = (
@@ -111,7 +111,9 @@ def _estimate_training(spec: Spec, base: BaseShapes, settings: Settings) -> int:
 def _fit_inference(spec: Spec, base: BaseShapes, settings: Settings, log: Callable[[str], None]) -> Inference:
     """Raises UserError if not even one of the longest rows fits beside the weights."""
     encoders = estimate_encoders(spec) if settings.machine.device == "cpu" else 0
-    inference = choose_inference(base.skeleton, count_longest_tokens(settings), settings.machine, encoders)
+    may_widen = may_score_in_float32(spec, (each.params for each in pending_methods(spec, None, ["train"])))
+    tokens = count_longest_tokens(settings)
+    inference = choose_inference(base.skeleton, tokens, settings.machine, encoders, may_widen=may_widen)
     if not inference.batch_size:
         needs = f"generation and evaluation need about {format_bytes(inference.memory)}"
         raise UserError(f"model {base.name}: {needs}, too much for {settings.machine}; take a smaller model")

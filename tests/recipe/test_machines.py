@@ -94,6 +94,20 @@ def test_a_cpu_generates_trains_and_scores_in_bfloat16_only_if_asked(monkeypatch
 
 
 @pytest.mark.slow
+def test_the_forecast_foresees_scoring_in_float32(monkeypatch):
+    machine, model = Machine("cpu", 64 * GIB, fast_bfloat16=True), write_model("Qwen/Qwen2.5-1.5B-Instruct")
+    monkeypatch.setattr("refinery.recipe.fit.find_machine", lambda: machine)
+    refinery.init("rows.jsonl", model, overrides=["train.defaults.dtype=bfloat16"])
+
+    def forecast(*overrides):
+        spec = refinery.load_spec("rows.yaml", list(overrides))
+        return forecast_run(spec, pending_methods(spec, None, ["train"]), machine).stages["evaluate"].memory
+
+    narrow = forecast("train.defaults.save_dtype=bfloat16")
+    assert forecast() == forecast("evaluate.dtype=float32") > narrow + 2 * 1.5e9  # two more bytes a weight
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(("gib", "has_lora"), [(64, False), (30, True), (12, True), (6, None)])
 def test_in_a_container_a_run_announces_no_more_than_the_limit_or_is_refused(monkeypatch, gib, has_lora):
     machine, model = Machine("cpu", gib * GIB, is_limited=True), write_model("Qwen/Qwen2.5-1.5B-Instruct")

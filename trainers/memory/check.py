@@ -24,7 +24,7 @@ from trainers import data
 from trainers.job import Course, TrainJob, parent
 from trainers.memory.estimate import estimate_inference
 from trainers.memory.fitting import Fitting, Workload, advise, choose_settings, fits, format_settings, usable_memory
-from trainers.memory.inference import choose_inference
+from trainers.memory.inference import choose_inference, may_score_in_float32
 from trainers.params import TrainParams
 
 SAMPLE = 256
@@ -111,7 +111,7 @@ def check_memory(
             machine, samples = training_machine(processes), Samples(point.spec)
             try:
                 findings = [*_training(samples, pending, machine)]
-                findings += _evaluation(samples, replace(machine, count=1)) if evaluates else []
+                findings += _evaluation(samples, pending, replace(machine, count=1)) if evaluates else []
             except UserError as error:  # the stage that needs the model reports it
                 findings = [Finding("warn", "memory", f"memory is not estimated: {error}")]
             for finding in findings:
@@ -206,7 +206,7 @@ def _evaluates_here(spec: Spec, store: Store | None) -> bool:
     return not (store and any(store.scores(base) for base in bases))
 
 
-def _evaluation(samples: Samples, machine: Machine) -> Iterator[Finding]:
+def _evaluation(samples: Samples, pending: Sequence[Pending], machine: Machine) -> Iterator[Finding]:
     """Batches shrink to one item, so only that has to fit."""
     spec = samples.spec
     assert spec.evaluate is not None
@@ -216,7 +216,15 @@ def _evaluation(samples: Samples, machine: Machine) -> Iterator[Finding]:
     needed = estimate_inference(model, 1, tokens, narrow=narrow, bits=spec.evaluate.bits)
     message = f"evaluation needs about {format_bytes(needed.total)} of memory"
     if needed.total <= machine.memory:
-        yield Finding("ok", "memory", f"{message} and fits {machine}")
+        wide = estimate_inference(model, 1, tokens, narrow=False).total
+        may_widen = narrow and may_score_in_float32(spec, (each.params for each in pending))
+        if may_widen:
+            message += f", or {format_bytes(wide)} if a small update has to be scored in float32,"
+        if may_widen and wide > machine.memory:
+            cure = "train with `lora`, or leave this stage (`--stage evaluate`) to a larger machine"
+            yield Finding("warn", "memory", f"{message} which does not fit {machine}", cure)
+        else:
+            yield Finding("ok", "memory", f"{message} and fits {machine}")
         return
     cannot = _is_certain(model, machine) and (machine.is_limited or needed.weights > machine.memory)
     cure = "take a smaller model, or leave this stage (`--stage evaluate`) to a larger GPU"

@@ -1,13 +1,17 @@
 """The precision and the batch size with which a model generates and is scored on a machine."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Literal
 
 from refinery.models.local.devices import CACHE_SHARE, Machine
 from refinery.models.local.resident import PACKED_SHARE
+from refinery.spec.spec import Spec
 from trainers.memory.estimate import LOGIT, Footprint, estimate_inference
 from trainers.memory.fitting import ROOM, find_model_memory, fits
+from trainers.params import TrainParams
+from trainers.weights.rounding import count_saved_bytes
 
 MAX_BATCH = {"cuda": 256, "mps": 80, "cpu": 160}
 FEW_ROWS = 4
@@ -33,13 +37,25 @@ class Inference:
         return ({} if self.dtype == "auto" else {"dtype": self.dtype}) | ({"bits": self.bits} if self.bits else {})
 
 
-def choose_inference(model: Any, tokens: int, machine: Machine, beside: int = 0) -> Inference:
+def may_score_in_float32(spec: Spec, trained: Iterable[TrainParams]) -> bool:
+    """Whether all of a spec's models may be scored in float32, whatever `evaluate.dtype` says. That happens once one
+    checkpoint has an update too small for 16 bits, unless an adapter holds it (`widen_dtype` of the harness)."""
+    if spec.evaluate and spec.evaluate.bits:
+        return False
+    return any(not params.lora and count_saved_bytes(params.save_dtype) == 4 for params in trained)
+
+
+def choose_inference(
+    model: Any, tokens: int, machine: Machine, beside: int = 0, *, may_widen: bool = False
+) -> Inference:
     """Take 16 bits where they are faster and the family allows it, and on CUDA 4 bits where whole weights leave no
     room. `model`: from `skeleton`. `tokens`: of the longest prompt with its answer. `beside`: bytes of the encoders
-    that a CPU holds meanwhile."""
+    that a CPU holds meanwhile. `may_widen`: a CPU's batch must fit in float32 too; a GPU's shrinks when it must."""
     is_cuda, dtype = machine.device == "cuda", machine.choose_fast_dtype(model.config)
     estimate_row = partial(estimate_inference, model, 1, narrow=machine.resolve_dtype(dtype) != "float32")
-    estimate_batch = partial(estimate_generation, model, tokens=tokens, dtype=dtype, machine=machine)
+    estimate_batch = partial(
+        estimate_generation, model, tokens=tokens, dtype="float32" if may_widen else dtype, machine=machine
+    )
     usable = find_model_memory(machine)
 
     def count_rows(one: Footprint) -> int:

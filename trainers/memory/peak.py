@@ -19,7 +19,7 @@ from refinery.spec.spec import Spec
 from trainers.memory.check import Pending
 from trainers.memory.fitting import Workload, add_headroom, choose_settings
 from trainers.memory.host import estimate_host
-from trainers.memory.inference import estimate_generation
+from trainers.memory.inference import estimate_generation, may_score_in_float32
 
 
 def estimate_peaks(
@@ -29,6 +29,8 @@ def estimate_peaks(
     model, settings = workloads[0].model, spec.evaluate
     tokens = _count_longest(workloads[0], settings.max_tokens if settings else 0)
     rows, dtype = (settings.batch_size, settings.dtype) if settings else (1, "auto")
+    if may_score_in_float32(spec, (each.params for each in pending)):
+        dtype = "float32"
     scoring = estimate_generation(model, rows, tokens, dtype, machine)
     fitted = {each.job.name: chosen.memory for each in workloads if (chosen := choose_settings(each, machine))}
     rewriting = max((needed for name, needed in fitted.items() if name in spec.rewriters), default=0)
