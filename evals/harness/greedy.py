@@ -1,5 +1,6 @@
 """lm-eval's greedy requests on Refinery's decoder: a finished answer frees its slot for the next request."""
 
+import math
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate
@@ -10,6 +11,9 @@ from refinery.models.local import decoding
 SENTENCE_ENDS = (".", "!", "?", "\n", "。")
 CHECK_EVERY = 32
 """Tokens after which an answer is checked although no sentence has ended."""
+JOINING_SHARE = 0.25
+"""Of a batch, the most that joins it at once. These rows have a cache of their own until they have joined, while the
+batch's still has the slots of all that left."""
 
 
 def decode_stream(
@@ -36,6 +40,9 @@ def decode_stream(
     while waiting or decoder.rows:
         if waiting:
             width = max([widest_of_last[len(waiting)], *(row.full_length for row in decoder.rows)])
-            room = decoder.count_room(fit_batch(width))
+            size = fit_batch(width)
+            room = decoder.count_room(size)
+            if decoder.rows:
+                room = min(room, math.ceil(JOINING_SHARE * size))
             decoder.join([waiting.popleft() for _ in range(min(room, len(waiting)))])
         yield from decoder.step()

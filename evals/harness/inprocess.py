@@ -17,7 +17,7 @@ from lm_eval.models.huggingface import HFLM
 from lm_eval.models.utils import handle_stop_sequences, normalize_gen_kwargs, postprocess_generated_text
 from tqdm import tqdm
 
-from evals.harness.greedy import decode_stream
+from evals.harness.greedy import JOINING_SHARE, decode_stream
 from refinery.models.interface import Sampling
 from refinery.models.local import decoding, fast_paths
 from refinery.models.local.devices import is_out_of_memory, release_memory
@@ -165,7 +165,7 @@ class InProcess(HFLM):
         if self.device.type != "cpu" or not rows:
             return fit_batch
         usual = max(USUAL_TOKENS, median_low(row.full_length for row in rows))
-        budget = int(self.batch_size) * usual
+        budget = int(int(self.batch_size) * usual / (1 + JOINING_SHARE))
         return lambda width: min(fit_batch(width), max(1, budget // (width + ROOM)))
 
     def _decodes(self, options: Sequence[Any]) -> bool:

@@ -131,6 +131,23 @@ def test_a_few_long_items_do_not_widen_a_whole_batch(monkeypatch):
     assert max(tokens) <= 8 * (longest // 2)
 
 
+def test_a_batch_and_the_rows_that_join_it_keep_to_the_announced_cache(monkeypatch):
+    """The first rows but one end together, and leave their slots behind."""
+    prompts = [(f"{number} " + "why " * 40, 3 if number else 8) for number in range(32)]
+    asked = [SimpleNamespace(args=(text, {"until": [], "max_gen_toks": n, "do_sample": False})) for text, n in prompts]
+    (ours, _), join, columns = both(batch=16), kv_cache.Layer.join, []
+    expected, usual = ours.generate_until(asked), len(ours.tok_encode(prompts[-1][0])) + 8 + kv_cache.ROOM
+    monkeypatch.setattr("evals.harness.inprocess.USUAL_TOKENS", usual)
+
+    def record(*layers):
+        columns.append(sum(layer._buffer.shape[1] * layer._buffer.shape[3] for layer in layers))
+        join(*layers)
+
+    monkeypatch.setattr(kv_cache.Layer, "join", record)
+    assert ours.generate_until(asked) == expected
+    assert max(columns) <= 16 * usual
+
+
 @pytest.mark.parametrize(("rows", "width", "is_in_place"), [(2, 3, True), (1, 5, True), (3, 3, False), (1, 6, False)])
 def test_rows_join_a_cache_in_the_slots_that_others_have_left(rows, width, is_in_place):
     old, new, token = torch.randn(4, 2, 5, 3), torch.randn(rows, 2, width, 3), torch.randn(2 + rows, 2, 1, 3)
