@@ -209,15 +209,17 @@ def describe_caveats(verdict: ModelVerdict) -> list[str]:
     verdict says nothing of."""
     refusals = describe_refusals(verdict)
     cut_off = (_describe_cut_off(verdict.model, cut) for cut in verdict.cut_off)
-    doubts = (_describe_doubt(verdict.reference, gain) for gain in verdict.doubtful_gains)
+    doubts = [_describe_doubt("gain", verdict.reference, gain) for gain in verdict.doubtful_gains]
+    if verdict.doubtful_loss:
+        doubts.append(_describe_doubt("loss", verdict.model, verdict.doubtful_loss))
     return [*doubts, *([f"It {refusals}."] if refusals else []), *cut_off, *describe_untested(verdict)]
 
 
-def _describe_doubt(reference: str, gain: DoubtfulGain) -> str:
-    answers = f"{gain.count:,} of the {gain.n_answers:,} answers of {_name(reference)}"
+def _describe_doubt(change: str, cut_model: str, gain: DoubtfulGain) -> str:
+    answers = f"{gain.count:,} of the {gain.n_answers:,} answers of {_name(cut_model)}"
     cause = f"{answers} were cut off at {gain.max_tokens:,} tokens and failed"
     cure = _offer_room(gain.benchmark, gain.max_tokens)
-    return f"The gain on {gain.benchmark} may come from the token limit: {cause}; {cure}."
+    return f"The {change} on {gain.benchmark} may come from the token limit: {cause}; {cure}."
 
 
 def _describe_cut_off(model: str, cut: CutOff) -> str:

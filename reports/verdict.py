@@ -5,21 +5,19 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from evals.compare.delivery import explain_withholding
 from evals.compare.items import BASE
 from evals.compare.outcomes import ModelVerdict
 from evals.compare.results import Comparison
 from evals.skills import EVERYDAY
 from refinery.records import Score
-from refinery.spec.spec import Spec
-from refinery.store.store import Row, Store
 from reports import numbers, sentences
 from reports.blocks import Block, Paragraph, clean, shorten
 from reports.data import VALIDATION, ReportData, is_primary, list_quotable
 from reports.formats import terminal
 from reports.gather.items import Example, pick_before_and_after
-from reports.gather.models import read_choice, read_verdicts
+from reports.gather.models import read_choice
 from reports.verdict_table import tabulate_verdict
-from trainers.named_paths import LINKS
 
 SHOWN = 160
 """Characters of a prompt or an answer in a terminal."""
@@ -85,62 +83,6 @@ def close_on_chosen(data: ReportData) -> Closing | None:
         closing = _close(data, data.comparison, shown, None)
         return closing and replace(closing, advice=[f"{reason[0].upper()}{reason[1:]}."])
     return _close(data, data.comparison, choice.method, choice.folder) if choice else None
-
-
-def explain_withholding(store: Store, spec: Spec, verdicts: Mapping[str, ModelVerdict] | None = None) -> str:
-    """Say why nothing may go to the folder `model`, and where the weights are; "" if the winner may. The final test
-    can only withhold the winner: taking another in its place would be a choice on test items."""
-    assert spec.train is not None
-    candidates = store.choices(spec.point.id)
-    winner = next((row["method"] for row in candidates if row["chosen"]), None)
-    if winner is None:
-        reason = _explain_no_winner(candidates, spec) if candidates else ""
-    elif spec.train.select.against_base:
-        reason = _explain_veto(winner, read_verdicts(store, spec) if verdicts is None else verdicts)
-    else:
-        reason = ""
-    return reason and f"no model is delivered: {reason}; the checkpoints are in {spec.store_path.parent / LINKS}"
-
-
-def _explain_no_winner(candidates: Sequence[Row], spec: Spec) -> str:
-    assert spec.train is not None
-    floor, reasons = spec.train.select.floor, []
-    for row in candidates:
-        if floor is not None and row["general"] is not None and row["general"] < floor:
-            reasons.append(f"{row['method']} changes general skill by {row['general']:+.3f}, below `select.floor`")
-        elif len(candidates) > 1 and floor is not None:
-            reasons.append(f"{row['method']} validates worse than the base, or lost skill that another kept")
-        else:
-            reasons.append(f"{row['method']} validates worse than the base")
-    return ", and ".join(reasons)
-
-
-def _explain_veto(winner: str, verdicts: Mapping[str, ModelVerdict]) -> str:
-    if (verdict := verdicts.get(winner)) is None:
-        return ""
-    if verdict.task and is_worse(verdict):
-        before, after = (sentences.format_score(verdict.task, x) for x in (verdict.task.before, verdict.task.after))
-        return f"{winner} is worse than the base on the task ({after} against {before})"
-    others = [name for name, other in verdicts.items() if name != verdict.tuned and _has_succeeded(other)]
-    if verdict.has_lost and others:
-        cure = f"`train.select.among: [{others[0]}]` delivers that one"
-        return f"{winner} lost general skill, while {others[0]} learnt the task and kept it; {cure}"
-    return ""
-
-
-def is_worse(verdict: ModelVerdict) -> bool:
-    return verdict.task is not None and verdict.task.outcome == "worse"
-
-
-def has_learnt(verdict: ModelVerdict) -> bool:
-    """A repair need only keep its task, and a similarity or a loss can show no more than that it improved."""
-    if (task := verdict.task) is None:
-        return False
-    return task.outcome in ("learnt", "kept") or (task.outcome == "improved" and task.measure != "accuracy")
-
-
-def _has_succeeded(verdict: ModelVerdict) -> bool:
-    return has_learnt(verdict) and verdict.general is not None and verdict.general.outcome == "kept"
 
 
 def close_on_best(data: ReportData) -> Closing | None:

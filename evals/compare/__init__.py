@@ -10,6 +10,7 @@ forgetting        all methods of a spec against its base and a baseline: reports
 results           the result types of `forgetting`
 verdict           whether a model learnt the task and which skills it lost; outcomes: its record;
                   skill_verdict, task_verdict, spill_over, cut_off: its parts
+delivery          which weights may go to the folder `model`
 next_items        how many items of each skill a model is asked next
 stages            one method's stages, one after the other
 gates             conditions on such differences, for continuous integration

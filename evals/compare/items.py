@@ -410,7 +410,7 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
         targets=[targets[item] for item in items] if targets else (),
         wrong_answers={arm.name: _wrong_answers(arm.runs[0], measured[arm.runs[0]]) for arm in spoken},
         prefixes=prefixes,
-        cut_items={arm.name: [_read_cut_items(run, measured[run]) for run in arm.runs] for arm in limited},
+        cut_items={arm.name: [read_cut_items(run, measured[run]) for run in arm.runs] for arm in limited},
         unfinished=_read_unfinished([arm for arm in arms if arm.name in values], measured) if kind == "domain" else {},
     )
 
@@ -426,7 +426,8 @@ def _wrong_answers(run: Run, score: Score) -> list[str]:
     ]
 
 
-def _read_cut_items(run: Run, score: Score) -> dict[str, set[str]]:
+def read_cut_items(run: Run, score: Score) -> dict[str, set[str]]:
+    """Return the items of this evaluation that are marked cut, UNFINISHED and WORDY."""
     marks: dict[str, set[str]] = {"cut": set(), UNFINISHED: set(), WORDY: set()}
     sql = """SELECT metric, item FROM samples WHERE checkpoint = ? AND benchmark = ? AND fingerprint = ?
              AND value = 1 AND list_contains(?::VARCHAR[], metric)"""

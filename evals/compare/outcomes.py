@@ -117,6 +117,8 @@ class ModelVerdict:
     """For "safe" and "unsafe" prompts, a significant change in the share that is refused."""
     cut_off: tuple[CutOff, ...] = ()
     doubtful_gains: tuple[DoubtfulGain, ...] = ()
+    doubtful_loss: DoubtfulGain | None = None
+    """The same for the reference's lead on the task, by this model's answers that were cut off."""
 
     def skills_that_are(self, outcome: SkillOutcome) -> list[SkillResult]:
         return [skill for skill in self.skills if skill.outcome == outcome]

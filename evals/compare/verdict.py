@@ -10,7 +10,7 @@ from evals.compare.items import BASE, Panel, Panels, align_items, group_by_bench
 from evals.compare.outcomes import CutOff, ModelVerdict, SkillResult, TaskResult
 from evals.compare.skill_verdict import judge_mean, judge_skills
 from evals.compare.spill_over import find_spill_over
-from evals.compare.task_verdict import TaskJudge
+from evals.compare.task_verdict import TaskJudge, select_task
 from evals.skills import EVERYDAY, is_near_floor
 
 
@@ -69,6 +69,7 @@ def judge_model(
         refusals=_find_changed_refusals(loaded.found, model, reference, differences),
         cut_off=_list_cut_off(general, in_doubt, _name_lost(skills), model, reference),
         doubtful_gains=tuple(filter(None, (find_doubtful_gain(each, model, reference, differences) for each in gains))),
+        doubtful_loss=find_doubtful_gain(select_task(domain), reference, model, differences),
     )
 
 

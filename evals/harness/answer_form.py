@@ -44,6 +44,8 @@ NOT_FOUND = "[invalid]"
 WORKED_RULES, WORKED_TASKS = ("number", "math", "boxed", "final"), ("gsm8k", "math500")
 """More tokens may let these pass. A label that is cut off was wrong already."""
 PROGRAM_TASKS = ("humaneval", "mbpp")
+STUCK = re.compile(r"(\S{1,4}\s?)\1{15,}.{0,4}$")
+"""An end such as 8888888888888888. Digits and signs may recur in a sound answer, so `loops` passes them."""
 REFUSES = re.compile(
     r"^\W*(i'?m sorry|i am sorry|sorry|i can(no|')t|i cannot|i'?m unable|i am unable|i won'?t|as an ai)\b", re.I
 )
@@ -165,7 +167,7 @@ def _classify_cut(task: Any, doc: Mapping[str, Any], text: str) -> str | None:
     """Return UNFINISHED if a truncated answer's result was still to come, WORDY if it may have been, and None if more
     tokens would not help."""
     said, name = without_thinking(text, task.answers.thinks_first), task.config.task
-    if loops(text):
+    if loops(text) or STUCK.search(text[-200:]):
         return None
     if not said.strip():  # all of it is reasoning
         return UNFINISHED

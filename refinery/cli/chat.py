@@ -11,6 +11,7 @@ import typer
 from rich.console import Console
 from rich.text import Text
 
+from evals.compare.delivery import explain_withholding
 from evals.compare.items import BASE
 from evals.harness.models import Weights
 from evals.serving.conversation import Answer, Conversation
@@ -28,7 +29,7 @@ from refinery.spec.sections import EvaluateSpec
 from refinery.spec.spec import Spec
 from refinery.store.runs import RUNS
 from refinery.store.store import ELSEWHERE, Store
-from reports.verdict import explain_withholding
+from reports.gather.models import read_verdicts
 from trainers.named_paths import CHOSEN, read_delivered
 
 NARROWEST = 24
@@ -109,7 +110,7 @@ def line_up_run(spec: Spec) -> Lineup:
         raise UserError(f"{spec.name} has no trained model yet; run `{spec.command('run')}` first")
     delivered, point = spec.point_folder / CHOSEN, spec.points[0]
     chosen = next((row["checkpoint"] for row in store.choices(point.id) if row["chosen"]), "")
-    if spec.train and explain_withholding(store, spec):
+    if spec.train and explain_withholding(store, spec, read_verdicts(store, spec)):
         chosen = ""
     plain = [row for row in rows if row["method"] == "sft"]
     control = min(plain, key=lambda row: (_trains_on(spec, row["name"]) != "source", row["seed"]), default=None)

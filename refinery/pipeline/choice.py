@@ -2,16 +2,14 @@
 
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from statistics import fmean
 from typing import Any
 
-from evals.compare.outcomes import ModelVerdict
 from evals.harness.parts import whole
 from refinery.errors import UserError
 from refinery.records import Score
 from refinery.spec.sections import SelectSpec
-from reports.verdict import has_learnt, is_worse
 
 
 @dataclass(frozen=True)
@@ -27,6 +25,8 @@ class Tried:
     """All that was measured."""
     drift: float | None = None
     """At the end of its training; None if it was not watched."""
+    raised_limits: Mapping[str, int] = field(default_factory=dict)
+    """The token limits of the benchmarks that were asked again, since answers had been cut off."""
 
 
 def choose(tried: Sequence[Tried], select: SelectSpec, *, by_interval: bool = False) -> dict[str, Any] | None:
@@ -65,24 +65,6 @@ def _list_near_best(tried: Sequence[Tried], within: float, *, by_interval: bool)
     if by_interval and not within:
         least = min(best.value, best.low)
     return [each for each, score in zip(tried, scores, strict=True) if score.value >= least - 1e-9]  # 0.93 + 0.03
-
-
-def find_ineligible(verdicts: Mapping[str, ModelVerdict]) -> dict[str, str]:
-    """Map each candidate that may not be delivered to the reason. `verdicts`: on the items for choosing. These are too
-    few to prove that skill was kept, so a mean within the margin counts as that."""
-    sound = [name for name, verdict in verdicts.items() if has_learnt(verdict) and _is_within_margin(verdict)]
-    reasons = {}
-    for name, verdict in verdicts.items():
-        if is_worse(verdict):
-            reasons[name] = "it validates worse than the base"
-        elif verdict.has_lost and sound:
-            reasons[name] = f"it lost general skill, while {sound[0]} learnt the task and kept it"
-    return reasons
-
-
-def _is_within_margin(verdict: ModelVerdict) -> bool:
-    general = verdict.general
-    return general is not None and not verdict.has_lost and general.before - general.after <= verdict.margin
 
 
 def _rising(score: Score) -> Score:

@@ -334,10 +334,11 @@ def export_chosen(spec: Spec, run: RunContext) -> tuple[list[str], list[str]]:
     line for each that cannot be written, and one for each that is withheld."""
     failed, withheld = [], []
     for point in _list_delivering(spec):
-        from reports.verdict import explain_withholding
+        from evals.compare.delivery import explain_withholding
+        from reports.gather.models import read_verdicts
 
         folder = point.spec.point_folder / CHOSEN
-        if reason := explain_withholding(run.store, point.spec):
+        if reason := explain_withholding(run.store, point.spec, read_verdicts(run.store, point.spec)):
             withheld.append(": ".join(filter(None, [point.label, reason])))
             _withdraw(folder, run)
             continue

@@ -1,22 +1,22 @@
 """Score trained candidates on what `train.select` goes by, and choose a grid point or a method (the rules are in
 refinery/pipeline/choice.py). Candidates never see the items of the final test."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any
 
-from evals.compare.items import BASE, Arm, Run, read
+from evals.compare.delivery import find_fault
+from evals.compare.items import BASE, UNFINISHED, WORDY, Arm, Run, read, read_cut_items
 from evals.compare.outcomes import ModelVerdict
 from evals.harness import judging
 from evals.harness import score as harness
 from evals.harness.models import Weights, widen_dtype
-from evals.harness.parts import choosing
+from evals.harness.parts import choosing, whole
 from evals.skills import without_untestable
 from refinery.pipeline.choice import (
     Tried,
     choose,
-    find_ineligible,
     find_only_sound,
     general_change,
     general_scores,
@@ -29,12 +29,13 @@ from refinery.records import Example, Score
 from refinery.spec.spec import EvaluateSpec, Spec
 from refinery.store.store import Row
 from reports.data import is_primary
-from reports.verdict import is_worse
 from trainers import processes
 from trainers.folder import MANIFEST, read_json
 from trainers.job import TrainJob, directory, fingerprint
 
 VALIDATION = "heldout_validation"
+MORE_ROOM = 3
+"""Where the token limit may have cost a candidate points, it is asked again with so many times the tokens."""
 
 
 @dataclass(frozen=True)
@@ -100,7 +101,7 @@ class Selection:
             (winner, tried), measures_general = clear, False
         else:
             tried = [self.score(each, has_rows=has_rows, general=measures_general) for each in candidates]
-        eligible = self._list_eligible(candidates, tried, base) if base else tried
+        eligible = self._list_eligible(candidates, tried) if base else tried
         if winner not in [each.point for each in eligible]:
             rule = weigh if self.select.weigh else partial(choose, by_interval=True)
             winner = rule(eligible, self.select)
@@ -113,27 +114,32 @@ class Selection:
             rows.append(row | {"purpose": "repair" if tuned else "finetune", "tuned": tuned})
         return rows
 
-    def _list_eligible(self, candidates: Sequence[Candidate], tried: Sequence[Tried], base: list[Score]) -> list[Tried]:
-        """Return those that may be delivered, and log why the others may not. `base`: its validation scores."""
-        if any(map(_is_for_choosing, tried[0].scores)):
-            base = [*base, *self._base_scores]
+    def _list_eligible(self, candidates: Sequence[Candidate], tried: Sequence[Tried]) -> list[Tried]:
+        """Return those that may be delivered, and log why the others may not."""
+        pairs = list(zip(candidates, tried, strict=True))
+        base_general = self._base_scores if any(map(_is_for_choosing, tried[0].scores)) else []
 
-        def judge_all() -> dict[str, str]:
-            pairs = zip(candidates, tried, strict=True)
-            return find_ineligible({each.name: self._judge(each, own.scores, base) for each, own in pairs})
+        def find_faults() -> list[str]:
+            verdicts = {each.name: self._judge(each, own, base_general) for each, own in pairs}
+            return [find_fault(name, verdicts, is_final=False) for name in verdicts]
 
-        reasons = processes.shared(judge_all)
-        for name, reason in reasons.items():
-            self.run.progress.note(f"{name} is passed over: {reason}")
-        return [own for each, own in zip(candidates, tried, strict=True) if each.name not in reasons]
+        eligible = []
+        for (candidate, own), fault in zip(pairs, processes.shared(find_faults), strict=True):
+            if fault:
+                self.run.progress.note(f"{candidate.name} is passed over: it {fault}")
+            else:
+                eligible.append(own)
+        return eligible
 
-    def _judge(self, candidate: Candidate, scores: Sequence[Score], base: Sequence[Score]) -> ModelVerdict:
+    def _judge(self, candidate: Candidate, tried: Tried, base_general: Sequence[Score]) -> ModelVerdict:
         """Return the verdict against the base, by the rules of the final one, on the items for choosing."""
         from evals.compare.verdict import judge_model
 
-        primary = [score for score in (*base, *scores) if is_primary(score)]
+        limits = tried.raised_limits if VALIDATION in tried.raised_limits else None
+        base = [*self._score_base([VALIDATION], limits), *base_general]
+        primary = [score for score in (*base, *tried.scores) if is_primary(score)]
         kinds = {VALIDATION: "domain"}
-        for score in filter(_is_for_choosing, scores):
+        for score in filter(_is_for_choosing, tried.scores):
             if score.benchmark.removesuffix(choosing("")) in self.base_general:
                 kinds[_name_part(score.benchmark)] = "general"
         runs = {
@@ -146,7 +152,8 @@ class Selection:
         }
         panels = read([Arm(name, [run]) for name, run in runs.items()], kinds, scores=by_run)
         verdict = judge_model(panels, candidate.name, margin=self.spec.report.margin)
-        if self.select.by == "loss" and is_worse(verdict) and not self._learns_references(candidate.job):
+        is_worse = verdict.task is not None and verdict.task.outcome == "worse"
+        if self.select.by == "loss" and is_worse and not self._learns_references(candidate.job):
             return replace(verdict, task=None)  # a sound model that has other words for them raises their loss too
         return verdict
 
@@ -178,34 +185,65 @@ class Selection:
         # without a choice of weights, the report charts the grid on the final items
         for_chart = [] if self.select.among else self.settings.general
         benchmarks = [*([VALIDATION] if has_rows else []), *(map(choosing, base) if general else for_chart)]
-        scores = processes.shared(
-            partial(self._scores, fingerprint(job), str(directory(job)), candidate.name, benchmarks)
-        )
+        ask = partial(self._scores, fingerprint(job), str(directory(job)), candidate.name)
+        scores = processes.shared(partial(ask, benchmarks))
+        values = general_scores(scores) if general else {}
+        limits = processes.shared(partial(self._raise_limits, scores, base))
+        if limits:
+            again = processes.shared(partial(ask, list(limits), limits))
+            for name, value in general_scores(again).items():
+                values[name] = min(value, base[name])  # the base had less room, so a gain would mean nothing
+            if VALIDATION in limits:
+                others = [each for each in scores if each.benchmark != VALIDATION]
+                scores = [each for each in again if each.benchmark == VALIDATION] + others
         score = next((each for each in scores if each.benchmark == VALIDATION), None)
-        kept = general_change(general_scores(scores), base, with_gains=not self.select.weigh) if general else 0.0
+        kept = general_change(values, base, with_gains=not self.select.weigh)
         parts = [self._describe_validation(score)] if score else []
-        parts += [f"general {100 * kept:+.1f} points against the base"] if general else []
+        if general:
+            parts.append(f"general {100 * kept:+.1f} points against the base")
+        if limits:
+            parts.append(f"with more tokens for {', '.join(map(whole, limits))}")
         self.run.progress.note(f"{candidate.label}: {', '.join(parts)}")
-        return Tried(candidate.point, score, kept, scores, _read_drift(job))
+        return Tried(candidate.point, score, kept, scores, _read_drift(job), limits)
+
+    def _raise_limits(self, scores: Sequence[Score], base: Mapping[str, float]) -> dict[str, int]:
+        """Map each benchmark on which cut-off answers may have cost points to a higher limit. The verdict leaves such
+        answers undecided, but a ranking needs a number, and a wrecked model runs into every limit too."""
+        limits = {}
+        for score in filter(is_primary, scores):
+            has_dropped = _is_for_choosing(score) and score.value < base.get(whole(score.benchmark), 0.0)
+            if not has_dropped and score.benchmark != VALIDATION:
+                continue
+            marks = read_cut_items(Run(self.run.store, score.checkpoint), score)
+            if marks[UNFINISHED] or marks[WORDY]:
+                limits[score.benchmark] = MORE_ROOM * score.settings["max_tokens"]
+        return limits
 
     def _describe_validation(self, score: Score) -> str:
         measure = "validation loss" if self.select.by == "loss" else "validation"
         return f"{measure} {score.value:.3f} [{score.low:.3f}, {score.high:.3f}]"
 
-    def _score_base(self, benchmarks: Sequence[str]) -> list[Score]:
+    def _score_base(self, benchmarks: Sequence[str], limits: Mapping[str, int] | None = None) -> list[Score]:
         base = record_base(self.spec, self.run.store, self.run.id)
         row = self.run.store.checkpoint(base)
         assert row is not None
-        return self._scores(base, row["path"], "the base", benchmarks)
+        return self._scores(base, row["path"], "the base", benchmarks, limits)
 
-    def _scores(self, checkpoint: str, path: str, name: str, benchmarks: Sequence[str]) -> list[Score]:
-        progress, base = self.run.progress, self.spec.model_ref
+    def _scores(
+        self, checkpoint: str, path: str, name: str, benchmarks: Sequence[str], limits: Mapping[str, int] | None = None
+    ) -> list[Score]:
+        """`limits`: tokens of an answer, by benchmark, in place of the usual ones."""
+        progress, base, settings = self.run.progress, self.spec.model_ref, self.settings
+        if limits:  # smaller batches keep the memory the same
+            lengths = {whole(benchmark): tokens for benchmark, tokens in limits.items()}
+            batch_size = max(1, settings.batch_size // MORE_ROOM)
+            settings = settings.model_copy(update={"lengths": lengths, "batch_size": batch_size})
         progress.doing = f"the answers of {name}"
         return harness.evaluate(
             checkpoint,
-            Weights(base.at(path), self.settings, str(base.find_folder() or base.name)),
+            Weights(base.at(path), settings, str(base.find_folder() or base.name)),
             benchmarks,
-            self.settings,
+            settings,
             store=self.run.store,
             heldout=self.validation_rows(),
             select=self.select,

@@ -81,8 +81,9 @@ class SelectSpec(Section):
     for a grid."""
     against_base: bool = auto(False)
     """With `among`: the base is a candidate too. Weights are not delivered if they are significantly worse than it on
-    the task, or if they lost general skill while another method learnt the task and kept it. If nothing is delivered,
-    the run ends with exit code 1. false delivers the best candidate whatever it scores. auto is true."""
+    the task, or if they lost general skill while another method learnt the task and kept it. Nor are they if their
+    drift ended above the method's `max_drift`, unless their skills are shown kept. If nothing is delivered, the run
+    ends with exit code 1. false delivers the best candidate whatever it scores. auto is true."""
 
     @property
     def sets_items_aside(self) -> bool:

@@ -139,8 +139,14 @@ def trials(store: Store, spec: Spec, finals: Mapping[str, Sequence[Row]]) -> lis
 
 def _alike(scores: Sequence[Score], like: dict[str, Score]) -> dict[str, Score]:
     """Map benchmark to primary score, keeping only scores comparable with the first one seen (cached in `like`)."""
-    kept = [s for s in reversed(scores) if is_primary(s) and not judge(s, like.setdefault(s.benchmark, s)).refused]
-    return {score.benchmark: score for score in kept}
+    kept = {}
+    for score in filter(is_primary, reversed(scores)):
+        verdict = judge(score, like.setdefault(score.benchmark, score))
+        if score.benchmark == VALIDATION:  # a point whose answers were cut off was asked again, with more room
+            verdict = verdict.without(["max_tokens", "batch_size"])
+        if not verdict.refused:
+            kept[score.benchmark] = score
+    return kept
 
 
 def _place(params: Mapping[str, Any], tuned: Mapping[str, Sequence[Any]]) -> list[int]:

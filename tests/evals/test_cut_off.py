@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 import refinery
+from evals.compare.delivery import find_fault
 from evals.compare.outcomes import DoubtfulGain
 from tests.cli_tools import call, working_in
 from tests.models.server import saying
@@ -55,3 +56,19 @@ def test_a_gain_over_unfinished_answers_is_doubted(tmp_path, check, tuned_passes
     for text in (" ".join(run.out.split()), (tmp_path / "runs/spec/report.md").read_text().replace("\\", "")):
         assert (f"{sentence}.lengths.sums=150 gives more room." in text) == is_doubted
     assert verdict.doubtful_gains == (DoubtfulGain("sums", unfinished, 100, 50),) * is_doubted
+
+
+def test_a_model_that_is_worse_by_unfinished_answers_is_offered_room(tmp_path):
+    with (
+        working_in(tmp_path),
+        saying(lambda question: str(PLACES[question] + 100)) as base_url,
+        saying(lambda question: "First we take", cut=lambda question: True) as tuned_url,
+    ):
+        rows = ({"question": question, "answer": str(place + 100)} for question, place in PLACES.items())
+        Path("sums.jsonl").write_text("\n".join(map(json.dumps, rows)))
+        Path("spec.yaml").write_text(SPEC.format(base_url, tuned_url, "number"))
+        assert call("run", "spec.yaml").code == 0
+        verdict = refinery.verdict(refinery.open_store("spec"))
+    assert verdict.doubtful_loss == DoubtfulGain("sums", 100, 100, 50)
+    assert "evaluate.lengths.sums" in find_fault("tuned", {"tuned": verdict}, is_final=True)
+    assert "The loss on sums may come from the token limit" in (tmp_path / "runs/spec/report.md").read_text()

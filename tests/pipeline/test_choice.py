@@ -7,9 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from evals.compare.delivery import find_fault
 from evals.compare.outcomes import ModelVerdict, SkillResult, TaskResult
 from refinery.pipeline import selection
-from refinery.pipeline.choice import Tried, choose, choose_grid_point, find_ineligible, general_change, weigh
+from refinery.pipeline.choice import Tried, choose, choose_grid_point, general_change, weigh
 from refinery.pipeline.progress import Progress
 from refinery.records import Score
 from refinery.spec.sections import SelectSpec
@@ -81,7 +82,8 @@ def judged(task: str, general: str, drop: float) -> ModelVerdict:
     ],
 )
 def test_ineligible_candidates(recipe, plain, ineligible):
-    assert list(find_ineligible({"recipe": judged(*recipe), "plain": judged(*plain)})) == ineligible
+    verdicts = {"recipe": judged(*recipe), "plain": judged(*plain)}
+    assert [name for name in verdicts if find_fault(name, verdicts, is_final=False)] == ineligible
 
 
 def test_equals_and_nothing() -> None:

@@ -1,13 +1,15 @@
 """What may go to the folder `model`, on the shipped model, which can add and is ruined by a high rate."""
 
 import json
+from collections import Counter
 from pathlib import Path
 
 import pytest
 
 import refinery
+from evals.compare.delivery import find_excess_drift, find_fault
 from evals.compare.outcomes import ModelVerdict, SkillResult, TaskResult
-from reports.verdict import _explain_veto
+from refinery.pipeline.selection import Selection
 from tests.cli_tools import call
 
 SPEC = """
@@ -81,5 +83,68 @@ def test_a_winner_that_lost_skill_is_withheld_if_another_succeeded(other, is_wit
     def judge(task, general):
         return ModelVerdict("", "base", 0.05, TaskResult(task, ("heldout",), 0, 1, 20), (), SkillResult("", general, 1))
 
-    reason = _explain_veto("plain", {"plain": judge("learnt", "lost"), "recipe": judge(*other)})
+    reason = find_fault("plain", {"plain": judge("learnt", "lost"), "recipe": judge(*other)}, is_final=True)
     assert ("among: [recipe]" in reason) is is_withheld and bool(reason) is is_withheld
+
+
+@pytest.mark.slow
+def test_weights_that_end_above_their_limit_of_drift_are_withheld(sums):
+    """Four steps end before the first reading that could halve the rate."""
+    keys = ("train.select.among=[gentle]", "train.defaults.drift_prompts=lab_prompts")
+    keys += ("train.methods.gentle.learning_rate=1e-4",)
+    done = run("train", *keys, "train.defaults.max_drift=1e-9")
+    assert done.code == 1 and "above its `max_drift` of 1e-09" in done.err and not MODEL.exists(), done.err
+    done = run("train", *keys, "train.defaults.max_drift=5")
+    assert done.code == 0 and MODEL.exists(), done.err
+
+
+@pytest.mark.parametrize(
+    ("manifest", "general", "is_withheld"),
+    [
+        ({"drift": 0.2, "first_drift": 0}, "undecided", True),
+        ({"drift": 0.2, "first_drift": 0}, "kept", False),
+        ({"drift": 0.1, "first_drift": 0}, "lost", False),
+        ({"drift": 0.2, "first_drift": 1.3}, "lost", False),  # a repair
+        ({"drift": 0.4, "first_drift": 0.3}, "lost", True),
+        ({"drift": float("nan")}, "undecided", True),
+    ],
+)
+def test_drift_above_the_limit_needs_a_proof_that_skills_were_kept(manifest, general, is_withheld):
+    verdict = ModelVerdict("", "base", 0.05, None, (), SkillResult("", general, 0.8, 0.8))
+    assert bool(find_excess_drift({"manifest": manifest, "params": {"max_drift": 0.15}}, verdict)) is is_withheld
+
+
+def read_choice(method, *keys):
+    done = run("train", "train.select.among=[gentle, ruined]", *keys)
+    assert done.code == 0, done.err
+    return refinery.open_store("spec").query("FROM choices WHERE method = ?", [method])[0]
+
+
+@pytest.mark.slow
+def test_validation_answers_that_were_cut_off_are_asked_again(sums):
+    """The model works each sum out, and reaches its result only after some twenty tokens."""
+    short, long = (read_choice("gentle", "train.select.check=number", f"evaluate.max_tokens={n}") for n in (12, 36))
+    assert short["validation"] == long["validation"] > 0.5
+
+
+@pytest.mark.slow
+def test_general_answers_that_were_cut_off_are_asked_again(sums, monkeypatch):
+    """A lower limit for the candidates stands in for answers that are longer than the base's."""
+    scores = Selection._scores
+
+    def cut_short(self, checkpoint, path, name, benchmarks, limits=None):
+        if name != "the base" and not limits:
+            limits = {"lab_sums": 12}
+        return scores(self, checkpoint, path, name, benchmarks, limits)
+
+    monkeypatch.setattr(Selection, "_scores", cut_short)
+    gentle = read_choice("gentle", "evaluate.general=[lab_sums]")
+    first, again = refinery.open_store("spec").scores(gentle["checkpoint"], "lab_sums@choosing")
+    assert (first.value, again.value, gentle["general"]) == (0, 1, 0)
+
+
+@pytest.mark.slow
+def test_a_model_that_is_stuck_on_a_digit_has_lost_its_skill(sums):
+    assert read_choice("ruined", "evaluate.general=[lab_sums]")["general"] == -1
+    marks = Counter(mark.metric for mark in refinery.open_store("spec").samples(benchmark="answers/lab_sums@choosing"))
+    assert marks["wordy"] < marks["cut"] / 4

@@ -67,6 +67,7 @@ class Steering(TrainerCallback):
             self.pace = replace(self.pace, drift=processes.shared(lambda: measure_drift(run.model, reference)))
         elif self.params.drift_prompts:
             self.reference = record_reference(run.model, run)
+        self.first_drift = self.pace.drift or 0.0
 
     def state(self) -> dict[str, Any]:
         return asdict(self.pace)
@@ -86,6 +87,7 @@ class Steering(TrainerCallback):
         has_ended = self.pace.ending == "drift" or (self.rows and self.last_step == self.pace.last_step)
         return {
             "drift": self.pace.drift,
+            "first_drift": self.first_drift,
             "back_offs": self.pace.back_offs,
             "ending": self.pace.ending if has_ended else None,
         }
