@@ -43,7 +43,7 @@ def pretend(monkeypatch: pytest.MonkeyPatch, device: str, memory: float) -> None
 @pytest.mark.parametrize(
     ("device", "gigabytes", "lora", "levels"),
     [
-        ("cuda", 24, False, ["fail", "ok"]),
+        ("cuda", 24, False, ["fail", "warn"]),  # 7B weights take 28 GiB if they must be scored in float32
         ("cuda", 24, True, ["ok", "ok"]),
         ("cuda", 12, {"bits": 4}, ["ok", "fail"]),
         ("cuda", 130, False, ["warn", "ok"]),

@@ -271,6 +271,7 @@ def test_a_divergence_that_could_not_be_measured_is_said_to_be_missing(data: Any
 
 def test_cost_adds_up_and_says_what_was_not_measured(data: Any) -> None:
     asked = [{"model": "toy-7b", "n": 200, "prompt_tokens": 1_500_000, "completion_tokens": 400_000, "cut": 1}]
+    asked[0] |= {"cache_reads": None, "cache_writes": None}
     spec = data.spec.model_copy(deep=True)
     spec.models["self"].price = Price(input=2.0, output=10.0)
     checkpoints = {
