@@ -45,7 +45,7 @@ class Request:
     sampling: Sampling
     sample: int
     digest: str
-    """Its cache key (refinery/models/cache.py)."""
+    """Its cache key (refinery/models/cache/)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from pydantic import Field, StrictBool, model_validator
 
 from refinery.checks import Kind
 from refinery.errors import RowError
-from refinery.ops import rewrite
+from refinery.ops import _rewrite_presets
 from refinery.ops._auto import require_rule
 from refinery.ops._context import Context
 from refinery.ops._row import (
@@ -71,7 +71,7 @@ class Params(WriterParams):
     @classmethod
     def _shown(cls, data: Any) -> Any:
         if isinstance(data, dict) and data.get("show_answer") is True:
-            return {"prompt": SHOWN, "banned": rewrite.BANNED, **data}
+            return {"prompt": SHOWN, "banned": _rewrite_presets.BANNED, **data}
         return data
 
 

@@ -31,7 +31,7 @@ from pydantic import Field, model_validator
 from refinery.checks import Kind
 from refinery.checks.faithfulness import CHECK_VERSION, Faithfulness, check_text
 from refinery.errors import RowError
-from refinery.ops import rewrite
+from refinery.ops import _rewrite_presets
 from refinery.ops._auto import are_calculations, choose_encoder, choose_result_rule, find_rule, require_rule
 from refinery.ops._context import Context
 from refinery.ops._cosines import cosines
@@ -86,7 +86,7 @@ Take every fact, number and conclusion from the first answer; where the two disa
 wording, tone and layout from the second. Write only the merged answer, as a direct reply to the question that does \
 not speak of these answers."""
 
-BANNED = (*rewrite.BANNED, "first answer", "second answer", "merged answer", "both answers", "two answers")
+BANNED = (*_rewrite_presets.BANNED, "first answer", "second answer", "merged answer", "both answers", "two answers")
 
 
 FAITHFUL = """\

@@ -6,8 +6,9 @@ table step that reads an unknown row is unknown as a whole.
 
 import asyncio
 import contextvars
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,8 @@ from refinery.data.sources import Reading
 from refinery.errors import RowError, UserError
 from refinery.graph.steps import Step, handed_on
 from refinery.graph.table_step import run_table, without_writing
-from refinery.models.cache import Unaddressed, generation_digest, likelihood_digest, lookups
+from refinery.models.cache import generation_digest, likelihood_digest, lookups
+from refinery.models.cache.unaddressed import Unaddressed
 from refinery.models.interface import Likelihood, Prompt, Reply, Sampling
 from refinery.ops._context import Context
 from refinery.ops._row import candidates_of, failed, with_columns
@@ -295,11 +297,13 @@ class _Lookup:
         raise _blind()
 
     async def answer(
-        self, table: str, name: str, max_tokens: int = 0, earlier: Mapping[str, Any] | None = None
+        self, table: str, identity: str, digest_under: Callable[[str], str], max_tokens: int = 0
     ) -> Mapping[str, Any]:
-        """Return the stored answer, or else `earlier`. Raises RowError if there is none."""
+        """Return the stored answer, looked for in the order of a run. Raises RowError if there is none."""
+        name = digest_under(identity)
         rows = await self.lookups[table](name) if int(name[:16], 16) in self.known[table] else ()
-        row = reusable(rows or (), max_tokens) or await self.store.beside.answer(table, name, max_tokens) or earlier
+        row = reusable(rows or (), max_tokens) or await self.store.beside.answer(table, name, max_tokens)
+        row = row or await self.unaddressed[identity].find(table, digest_under, max_tokens)
         if row is None:
             raise _missing(name, max_tokens)
         _row.get().found += 1
@@ -318,15 +322,13 @@ class _Stored:
     lookup: _Lookup
 
     async def generate(self, prompt: Prompt, sampling: Sampling, sample: int = 0) -> Reply:
-        name = generation_digest(self.identity, prompt, sampling, sample)
-        earlier = await self.lookup.unaddressed[self.identity].find_reply(prompt, sampling, sample)
-        row = await self.lookup.answer("generations", name, sampling.max_tokens, earlier)
+        digest_under = partial(generation_digest, prompt=prompt, sampling=sampling, sample=sample)
+        row = await self.lookup.answer("generations", self.identity, digest_under, sampling.max_tokens)
         return Reply(row["text"], row["finish_reason"], row["prompt_tokens"], row["completion_tokens"], cached=True)
 
     async def loglikelihood(self, messages: list[Message], continuation: str) -> Likelihood:
-        name = likelihood_digest(self.identity, messages, continuation)
-        earlier = await self.lookup.unaddressed[self.identity].find_likelihood(messages, continuation)
-        row = await self.lookup.answer("likelihoods", name, 0, earlier)
+        digest_under = partial(likelihood_digest, messages=messages, continuation=continuation)
+        row = await self.lookup.answer("likelihoods", self.identity, digest_under)
         return Likelihood(row["logprobs"])
 
     async def user_slot(self) -> str:

@@ -1,4 +1,4 @@
-"""Storage of model and encoder answers. refinery/models/cache.py describes when an answer is reused."""
+"""Storage of model and encoder answers. refinery/models/cache/ describes when an answer is reused."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import yaml
 
 from evals.compare.items import BASE
-from refinery.ops.rewrite import SENTENCE
+from refinery.ops._rewrite_presets import SENTENCE
 from refinery.recipe.outline import format_value
 
 SMALL, MIDDLE, LARGE = (f"HuggingFaceTB/SmolLM2-{size}-Instruct" for size in ("135M", "360M", "1.7B"))

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from refinery.checks.phrases import begins, holds
-from refinery.ops.rewrite import BANNED
+from refinery.ops._rewrite_presets import BANNED
 
 LETTERS = "iIsSkK aA\t\n.,'ßéÉΣσς\u0130\u0131\u017f\u212a"
 

@@ -16,7 +16,7 @@ import pytest
 
 from refinery.diagnostics import REFINED_ONLY, run
 from refinery.models.encoder import Encoder
-from refinery.ops.rewrite import BANNED
+from refinery.ops._rewrite_presets import BANNED
 from tests.loopback_rewrites import Recorded, serving
 from tests.public_data import find_public_file
 

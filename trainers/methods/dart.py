@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal
 from pydantic import Field
 
 from refinery.errors import UserError
-from refinery.ops import rewrite
+from refinery.ops import _rewrite_presets
 from refinery.params import Template, auto
 from trainers.job import Run
 from trainers.rl import penalties as texts
@@ -47,7 +47,7 @@ OWN, ENOUGH = 256, 20
 class Params(RewriterParams):
     preset: Literal["dart_public", "dart_robust"] = "dart_public"
     """Reward weights; parameters given explicitly override them."""
-    prompt: Template = rewrite.DART
+    prompt: Template = _rewrite_presets.DART
     batch_size: int = Field(64, ge=1)
     max_steps: int | None = Field(200, ge=1)
     max_length: int = Field(4096, ge=8)
@@ -83,7 +83,7 @@ class Params(RewriterParams):
     easy_cost: float = Field(0.0, ge=0)
     """Penalty if the rewrite is likelier than 95% of the target's own correct answers. Needs 20 correct answers among
     256 rows; otherwise the penalty is off, and the manifest records that (easy_bound)."""
-    banned: tuple[str, ...] = rewrite.DART_BANNED
+    banned: tuple[str, ...] = _rewrite_presets.DART_BANNED
 
     PRESETS: ClassVar[dict[str, dict[str, Any]]] = {
         "dart_public": {},

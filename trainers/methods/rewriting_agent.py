@@ -27,7 +27,7 @@ from refinery.checks.forms import CALCULATIONS
 from refinery.checks.worked.review import find_flaw
 from refinery.errors import UserError
 from refinery.models import tokens
-from refinery.ops import rewrite
+from refinery.ops import _rewrite_presets
 from refinery.params import EncoderName, Template
 from refinery.templates import render
 from trainers.job import Run
@@ -70,7 +70,7 @@ PLAIN = "Problem:\n{{ question }}\n\nAnswer:\n"
 class Params(RewriterParams):
     preset: Literal["paper", "released"] | None = None
     """Both have the paper's learning rate in place of `auto`. Parameters given explicitly override the preset."""
-    prompt: Template = rewrite.AGENT
+    prompt: Template = _rewrite_presets.AGENT
     batch_size: int = Field(512, ge=1)
     num_generations: int = Field(10, ge=2)
     loss_type: Literal["dapo", "grpo", "bnpo", "dr_grpo", "cispo", "sapo", "luspo", "vespo"] = "grpo"
@@ -125,7 +125,7 @@ class Params(RewriterParams):
             return setup
         judges = conditions.parameters >= SMALLEST_JUDGE and conditions.are_worked
         if not conditions.are_worked and "rewrite" not in conditions.prompts:  # its own prompt asks for mathematics
-            conditions = replace(conditions, prompts={"rewrite": rewrite.PROMPT})
+            conditions = replace(conditions, prompts={"rewrite": _rewrite_presets.PROMPT})
         reason = "The rewriting agent: an adapter learns by RL to write right answers that are likely and varied."
         setup = replace(setup, steps=cls.outline_rewriting(conditions, "agent"), reason=reason)
         by_rules = conditions.rule in CALCULATIONS

@@ -9,7 +9,7 @@ from typing import Any
 
 from refinery.errors import UserError, check_known
 from refinery.lab import PROMPTS
-from refinery.ops.rewrite import SENTENCE
+from refinery.ops._rewrite_presets import SENTENCE
 from refinery.recipe import cure
 from refinery.recipe.earlier import PREFIX as EARLIER
 from refinery.recipe.model_options import ModelOptions

@@ -8,8 +8,8 @@ from typing import Any, get_args
 from refinery.checks.faithfulness import Part
 from refinery.checks.language import LANGUAGES, asks_translation, find_named_language
 from refinery.errors import UserError, did_you_mean
+from refinery.ops._rewrite_presets import LAYOUT, TASK
 from refinery.ops.language_filter import SURE_LANGUAGE
-from refinery.ops.rewrite import LAYOUT, TASK
 from refinery.recipe.outline import Entry, Lines
 from refinery.text.words import words
 from refinery.versions import install_command

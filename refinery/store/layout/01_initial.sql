@@ -130,7 +130,7 @@ CREATE TABLE generations (
     created_at TIMESTAMP
 );
 COMMENT ON TABLE generations IS 'The request cache: each answered request for text. A digest may stand for several max_tokens.';
-COMMENT ON COLUMN generations.digest IS 'Digest of everything that shapes the answer; see refinery/models/cache.py.';
+COMMENT ON COLUMN generations.digest IS 'Digest of everything that shapes the answer; see refinery/models/cache/.';
 COMMENT ON COLUMN generations.model IS 'Identity of the model asked: weights digest, or served model and provider.';
 COMMENT ON COLUMN generations.request IS 'What was asked: messages and, for text, sampling and sample index; never a key.';
 COMMENT ON COLUMN generations.max_tokens IS 'Limit in force; outside the digest: an answer that ended itself is reused.';
@@ -148,7 +148,7 @@ CREATE TABLE likelihoods (
     created_at TIMESTAMP
 );
 COMMENT ON TABLE likelihoods IS 'The request cache: each scored continuation.';
-COMMENT ON COLUMN likelihoods.digest IS 'Digest of everything that shapes the answer; see refinery/models/cache.py.';
+COMMENT ON COLUMN likelihoods.digest IS 'Digest of everything that shapes the answer; see refinery/models/cache/.';
 COMMENT ON COLUMN likelihoods.model IS 'Identity of the model asked: weights digest, or served model and provider.';
 COMMENT ON COLUMN likelihoods.request IS 'What was asked: messages and, for text, sampling and sample index; never a key.';
 COMMENT ON COLUMN likelihoods.logprobs IS 'Log-probability of each token of the continuation, in nats.';

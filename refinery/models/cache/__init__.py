@@ -8,18 +8,12 @@ is reused for any limit it fits in, a truncated one only for the limit that trun
 import asyncio
 import hashlib
 import json
-import logging
-import re
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime
-from functools import lru_cache, partial, reduce
+from functools import lru_cache, partial
 from typing import Any
 
-import yaml
-
-from refinery.errors import UserError
+from refinery.models.cache.unaddressed import Unaddressed, mention_namesake
 from refinery.models.interface import (
     Counts,
     Likelihood,
@@ -34,9 +28,9 @@ from refinery.models.interface import (
 )
 from refinery.models.local.constraint import SEARCH_VERSION
 from refinery.models.replies import without_thinking
-from refinery.models.settings import ANY_SERVER, AT, shorten_address, without_address
+from refinery.models.settings import AT
 from refinery.records import Message, digest
-from refinery.store.answers import ANSWERS, LOOKUP_BATCH, StoredAnswers, reusable
+from refinery.store.answers import ANSWERS, LOOKUP_BATCH, reusable
 from refinery.store.batching import Batcher
 from refinery.store.journal import KEYS, Journal
 from refinery.store.store import Row, Store, now
@@ -94,7 +88,7 @@ class CachedModel:
         if hasattr(model, "trust") and store.has_answers(self.identity):
             model.trust()
         elif AT in self.identity and store not in self._unaddressed.periods:
-            _mention_namesake(store, self.identity, getattr(model, "place", "models"))
+            mention_namesake(store, self.identity, getattr(model, "place", "models"))
         self._under_way: dict[tuple[str, int], asyncio.Future[Any] | None] = {}
         self._lookups = lookups(store)
         self.detour: Callable[[Request], Awaitable[Reply]] | None = None
@@ -112,7 +106,8 @@ class CachedModel:
             found = await self._known("generations", plain, sampling.max_tokens)
             found = found if found and without_thinking(found["text"]) != found["text"] else None
         if not found:
-            found = self._adopt("generations", name, await self._unaddressed.find_reply(prompt, sampling, sample))
+            digest_under = partial(generation_digest, prompt=prompt, sampling=sampling, sample=sample)
+            found = await self._adopt("generations", name, digest_under, sampling.max_tokens)
         if found and not _has_lost_markers(found["text"]):
             tokens = found["prompt_tokens"], found["completion_tokens"]
             return Reply(found["text"], found["finish_reason"], *tokens, cached=True)
@@ -150,7 +145,8 @@ class CachedModel:
     async def _scored(self, messages: list[Message], continuation: str, name: str) -> Likelihood:
         found = await self._known("likelihoods", name)
         if not found:
-            found = self._adopt("likelihoods", name, await self._unaddressed.find_likelihood(messages, continuation))
+            digest_under = partial(likelihood_digest, messages=messages, continuation=continuation)
+            found = await self._adopt("likelihoods", name, digest_under)
         if found:
             return Likelihood(list(found["logprobs"]), cached=True)
         likelihood = await self.model.loglikelihood(messages, continuation)
@@ -171,9 +167,11 @@ class CachedModel:
                 self.model.trust()
         return row
 
-    def _adopt(self, table: str, name: str, row: Mapping[str, Any] | None) -> Mapping[str, Any] | None:
+    async def _adopt(
+        self, table: str, name: str, digest_under: Callable[[str], str], max_tokens: int = 0
+    ) -> Mapping[str, Any] | None:
         """Store an answer that was kept without its server's address under this model's identity."""
-        if row:
+        if row := await self._unaddressed.find(table, digest_under, max_tokens):
             self.journal.append(table, {**row, "digest": name, "model": self.identity})
             if hasattr(self.model, "trust"):
                 self.model.trust()
@@ -233,87 +231,6 @@ class CachedModel:
         else:
             self.counts.sent += 1
         return found
-
-
-class Unaddressed:
-    """A served model's answers that were stored under its name alone, as up to Refinery 0.4.0. One is reused if the run
-    during which it arrived had this server's address in its spec."""
-
-    def __init__(self, store: Store, identity: str):
-        self._name, _, address = identity.rpartition(AT)
-        self.periods: dict[StoredAnswers, list[tuple[datetime, datetime]]] = {}
-        for each in (store, *store.beside.stores) if self._name else ():
-            with suppress(UserError):  # another run holds it
-                if each.has_answers(self._name) and (periods := list(self._list_periods(each, address))):
-                    self.periods[each] = periods
-        self._lookups: dict[str, Batcher[str, list[Row]]] = {
-            table: Batcher(partial(self._read, table), max_batch=LOOKUP_BATCH, name="unaddressed")
-            for table in (ANSWERS if self.periods else ())
-        }
-
-    async def find_reply(self, prompt: Prompt, sampling: Sampling, sample: int) -> Mapping[str, Any] | None:
-        if not self.periods:
-            return None
-        name = generation_digest(self._name, prompt, sampling, sample)
-        return reusable(await self._lookups["generations"](name), sampling.max_tokens)
-
-    async def find_likelihood(self, messages: list[Message], continuation: str) -> Mapping[str, Any] | None:
-        if not self.periods:
-            return None
-        return reusable(await self._lookups["likelihoods"](likelihood_digest(self._name, messages, continuation)), 0)
-
-    def close(self) -> None:
-        for lookup in self._lookups.values():
-            lookup.close()
-
-    def _list_periods(self, store: StoredAnswers, address: str) -> Iterator[tuple[datetime, datetime]]:
-        next_start = now()
-        for run in store.query("SELECT * FROM runs ORDER BY started_at DESC"):
-            if _read_addresses(run, re.sub(r"\+[0-9a-f]{8}$", "", self._name)) == {address}:
-                yield run["started_at"], run["finished_at"] or next_start
-            next_start = run["started_at"]
-
-    def _read(self, table: str, names: list[str]) -> list[list[Row]]:
-        rows: dict[str, list[Row]] = {name: [] for name in names}
-        for store, periods in self.periods.items():
-            with suppress(UserError):
-                for name, stored in store.answers(table, names, whole=True).items():
-                    rows[name] += [row for row in stored if any(a <= row["created_at"] <= b for a, b in periods)]
-        return [rows[name] for name in names]
-
-
-def _read_addresses(run: Row, model: str) -> set[str]:
-    """Return the first address of each entry for `model` in a run's spec. The spec is read as plain YAML, since it may
-    have keys that no longer exist. A variable stays as it is written, and so equals no address."""
-    # Another spec's store is not migrated, and may still have its overrides as comments.
-    overrides = run.get("overrides") or re.findall(r"(?m)^# --set (.*)", run["spec"])
-    try:
-        spec = yaml.safe_load(run["spec"])
-        for override in overrides:
-            key, _, value = override.partition("=")
-            *parents, last = key.split(".")
-            if key.startswith("model"):
-                reduce(lambda part, name: part.setdefault(name, {}), parents, spec)[last] = yaml.safe_load(value)
-        if "models" in str(spec.get("matrix")):
-            return set()
-        entries = [each for each in spec["models"].values() if (each.get("model") or spec.get("model")) == model]
-        served = [each for each in entries if each.get("backend") == "openai"]
-        return {shorten_address(each.get("base_url") or each["base_urls"][0]) for each in served}
-    except yaml.YAMLError, AttributeError, LookupError, TypeError:
-        return set()
-
-
-def _mention_namesake(store: Store, identity: str, place: str) -> None:
-    """Before replies are paid for again, say how to keep those of a server that has only moved."""
-    name = without_address(identity)
-    sql = "SELECT model FROM generations WHERE model = ? OR starts_with(model, ?) ORDER BY created_at DESC LIMIT 1"
-    for row in store.query(sql, [name, name + AT]):
-        address = row["model"].removeprefix(name).removeprefix(AT)
-        origin, provider = (address, f"http://{address}") if address else ("an unknown address", ANY_SERVER)
-        message = (
-            f"the stored replies from {origin} are not reused; if it is the same model, set `provider: {provider}`"
-        )
-        logging.getLogger("refinery").warning(f"{place}: {message}")
 
 
 def _has_lost_markers(text: str) -> bool:
