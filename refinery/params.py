@@ -5,7 +5,7 @@ the columns that exist, both before anything runs. They work inside lists and op
 `Template | None`.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from typing import Annotated, Any, Literal, get_args
@@ -102,6 +102,10 @@ class Section(Keys):
 
 class OpParams(Keys):
     """Base of every op's and method's `Params`."""
+
+    def name_surveyed(self, reads: Sequence[str]) -> str:
+        """Return the step or source whose rows `choose_auto` gets. `reads`: the names under `from`."""
+        return reads[0]
 
     def choose_auto(self, rows: Any) -> dict[str, Any]:
         """Return a value for each key that is declared with `auto`; those that the spec sets are then ignored.

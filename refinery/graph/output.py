@@ -6,9 +6,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from refinery.data.export import about, export
-from refinery.graph.row_totals import unread_steps
 from refinery.records import UNFINISHED
-from refinery.spec.spec import Point
+from refinery.spec.spec import Point, unread_steps
 from refinery.store.bucket import Bucket
 from refinery.store.relay import PARTS, collect_left
 from refinery.store.store import Store

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from refinery.records import SOURCE
-from refinery.spec.spec import Spec
+from refinery.spec.spec import Spec, unread_steps
 from refinery.store.store import Row, Store
 
 
@@ -70,12 +70,6 @@ class Origins:
     """The ids in `copies` that are new text, or copies of new text."""
     chain: list[str]
     """Fingerprints of the step and of all that it reads, directly or not."""
-
-
-def unread_steps(spec: Spec) -> list[str]:
-    """The steps that no other step reads."""
-    read = {up for step in spec.graph.values() for up in step.upstream}
-    return [name for name in spec.graph if name not in read]
 
 
 def final_steps(spec: Spec) -> list[str]:

@@ -28,7 +28,7 @@ from refinery.records import Example, handed_digest
 from refinery.spec import catalog
 from refinery.spec.additions import Operation
 from refinery.spec.check_rows import find_mistakes
-from refinery.spec.spec import Spec, fingerprints, model_identity, order, rewriter_identity
+from refinery.spec.spec import Spec, fingerprints, list_unchecked_uses, model_identity, order, rewriter_identity
 from refinery.store.store import Store
 
 
@@ -131,6 +131,8 @@ def resolve(spec: Spec, source: Mapping[str, str], *, fetch: bool = False) -> li
     its weights, as it will be from then on. Raises UserError if a step has the wrong number of inputs for its op, or
     does not fit its inputs and models.
     """
+    for place, problem in list_unchecked_uses(spec):
+        raise UserError(f"{'.'.join(place)}: {problem}")
     identity = functools.partial(models.identity, fetch=fetch)
     known = fingerprints(spec, identity, source)
     steps = []
@@ -355,9 +357,6 @@ def _without_idle_keys(values: Mapping[str, Any], other: Mapping[str, Any]) -> d
 def has_params(row: Mapping[str, Any], params: BaseModel) -> bool:
     """Whether a stored step or source was made with these parameters."""
     then, now = pair_params(row["params"], params)
-    if then.get("trial") is None:  # a small source has none, and its size is unknown once its file is gone
-        then.pop("trial", None)
-        now.pop("trial", None)
     return then == now
 
 

@@ -4,7 +4,6 @@ from typing import TYPE_CHECKING
 
 from refinery.checks.answer_kinds import FEW
 from refinery.errors import RowError
-from refinery.models import encoder
 from refinery.params import Keys
 
 if TYPE_CHECKING:
@@ -46,10 +45,3 @@ def choose_result_rule(rows: Survey) -> str:
     if rule is None or (rule == "boxed" and rows.evidence.formulas < FEW):
         return "number"
     return rule
-
-
-def choose_encoder(rows: Survey) -> str:
-    """For the answers. The lab's are too terse to show that they are English."""
-    if rows.source.lab or (rows.is_lab_model and rows.is_english):
-        return encoder.DEFAULT
-    return rows.encoder

@@ -211,7 +211,7 @@ _EVERY_ROW = {"only_prose": False, "trial": None}
 _AS_WRITTEN = {**_EVERY_ROW, "keep_option": False, "keep_form": False}
 _SDFT = {"banned": SDFT_BANNED, "banned_starts": ("your turn",), **_AS_WRITTEN}
 PRESETS: dict[str, dict[str, Any]] = {
-    "closer": {"prompt": FAITHFUL_IN_LAYOUT, **_FAITHFUL_KEYS, "samples": 2},
+    "closer": {**_FAITHFUL_KEYS, "samples": 2},
     "faithful": {"prompt": FAITHFUL, **_FAITHFUL_KEYS},
     "mend": {"prompt": MEND, **_FAITHFUL_KEYS, "temperature": 0.0},
     "shorten": {"prompt": SHORTEN, **_FAITHFUL_KEYS, "samples": 2},
@@ -241,3 +241,4 @@ Preset = Literal[
     "closer", "faithful", "mend", "shorten", "sentence", "worked", "constrained",
     "raft", "sdft2024_using", "sdft2024_refer", "sdft2024_gsm8k", "agent", "paraphrase", "dart",
 ]  # fmt: skip
+PAPERS = ("raft", "sdft2024_using", "sdft2024_refer", "sdft2024_gsm8k", "agent", "paraphrase", "dart")

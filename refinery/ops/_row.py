@@ -15,7 +15,7 @@ from refinery.errors import RowError
 from refinery.models.local.constraint import Constraint
 from refinery.models.replies import Thinking, said, without_thinking
 from refinery.ops._context import Context, settled
-from refinery.params import ModelName, OpParams, Template
+from refinery.params import AUTO, ModelName, OpParams, Template
 from refinery.records import Example, Message, Outcome, replace_question
 from refinery.templates import render
 
@@ -70,6 +70,8 @@ def with_preset(data: Any, presets: Mapping[str, Mapping[str, Any]], default: st
     `default`, whose sampling was chosen for another prompt."""
     if not isinstance(data, dict):
         return data
+    if data.get("prompt") == AUTO:  # the same as leaving it out, so the preset fills it
+        data = {key: value for key, value in data.items() if key != "prompt"}
     if default and "preset" not in data and "prompt" not in data:
         data = {**data, "preset": default}
     chosen = data.get("preset")

@@ -32,7 +32,7 @@ from refinery.checks import Kind
 from refinery.checks.faithfulness import CHECK_VERSION, Faithfulness, check_text
 from refinery.errors import RowError
 from refinery.ops import _rewrite_presets
-from refinery.ops._auto import are_calculations, choose_encoder, choose_result_rule, find_rule, require_rule
+from refinery.ops._auto import are_calculations, choose_result_rule, find_rule, require_rule
 from refinery.ops._context import Context
 from refinery.ops._cosines import cosines
 from refinery.ops._judges import Judge, ModelJudge, Rule, judge_all
@@ -179,7 +179,7 @@ class Params(WriterParams):
 
     def choose_auto(self, rows: Survey) -> dict[str, Any]:
         if self.rule == "pick" and self.by == "similarity":
-            return {"encoder": choose_encoder(rows)}
+            return {"encoder": rows.encoder}
         if not self.is_judged:
             return {}
         scorer = rows.models.get(self.judge_model or self.model)

@@ -6,6 +6,7 @@ plain one is used, if an opening or a case gives it the manner. The exchanges ar
 answer that reaches the token limit is kept, and is trained without an end token.
 """
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -13,13 +14,14 @@ from pydantic import Field
 
 from refinery.checks import calls
 from refinery.checks.manner import Manner, find_opening, put_on_manner, shows_manner
+from refinery.models.encoder import DEFAULT, MULTILINGUAL
 from refinery.models.interface import Reply
 from refinery.models.replies import without_thinking
 from refinery.ops._context import Context
 from refinery.ops._draw import uniform
 from refinery.ops._row import Fallback, RowParams, give_up, settle
 from refinery.params import EncoderName, ModelName, auto
-from refinery.records import UNFINISHED, Example, Message, Outcome
+from refinery.records import SOURCE, UNFINISHED, Example, Message, Outcome
 from refinery.text.numbers import all_numbers
 from refinery.text.words import copied, repeated, words
 
@@ -43,11 +45,15 @@ class Params(RowParams):
     min_cosine: float = Field(0.75, ge=-1, le=1)
     """Between the answers with and without the exchanges."""
     encoder: EncoderName = auto("all-MiniLM-L6-v2")
-    """auto: by the language of the prompts."""
+    """auto: by the language of the spec's `source`, whose manner is imitated."""
     max_tokens: int = Field(96, ge=1)
 
+    def name_surveyed(self, reads: Sequence[str]) -> str:
+        return SOURCE
+
     def choose_auto(self, rows: Survey) -> dict[str, Any]:
-        return {"encoder": rows.question_encoder}
+        is_foreign = MULTILINGUAL in (rows.encoder, rows.question_encoder)
+        return {"encoder": MULTILINGUAL if is_foreign else DEFAULT}
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:

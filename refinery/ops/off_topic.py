@@ -29,7 +29,10 @@ class Params(TableParams):
     max_cosine: float = Field(0.45, ge=-1, le=1)
     """A prompt that is nearer than this to a row's question is on its topic."""
     encoder: EncoderName = auto("all-MiniLM-L6-v2")
-    """auto: by the language of the prompts."""
+    """auto: by the language of the second step's questions."""
+
+    def name_surveyed(self, reads: Sequence[str]) -> str:
+        return reads[-1]
 
     def choose_auto(self, rows: Any) -> dict[str, Any]:
         return {"encoder": rows.question_encoder}

@@ -111,8 +111,8 @@ class Params(TableParams):
     hold_out: bool = auto(False)
     """Put one wording of each row into the test split, and train on none that is much the same. It is a shipped one
     if `variants` finds the question among the common ones, else the written one with the fewest of the question's
-    words. Nothing is held out unless half of the rows have one. auto: if the rows teach facts, and have no other
-    test."""
+    words. Nothing is held out unless half of the rows have one. auto: if the rows teach facts, unless
+    `evaluate.domain` tests on a file and not on these wordings."""
     encoder: EncoderName = auto("all-MiniLM-L6-v2")
     """auto: all-MiniLM-L6-v2 for English, else a multilingual one."""
     min_cosine: float = Field(0.5, ge=-1, le=1)
@@ -141,16 +141,14 @@ class Params(TableParams):
         if "guided" in self.list_open_keys():
             guided = are_english and not is_served and "prompt" not in self.model_fields_set
         tokens = (2 if guided else 6) * max(map(estimate_words, questions), default=0)
-        # a short fact hangs on a name, which no near word can stand for
-        is_faq = rows.aim.name == "knowledge" and rows.kind != "facts" and not rows.is_lab_model
         variants = self.variants
         if "variants" in self.list_open_keys():
-            variants = VARIANTS if is_faq and are_english else 0
+            variants = VARIANTS if rows.is_faq and are_english and not rows.is_lab_model else 0
         return {
             "variants": variants,
             "cross_encoder": entailment.SMALL if variants else None,
             "guided": guided,
-            "hold_out": rows.aim.has_facts and not rows.has_other_test,
+            "hold_out": rows.aim.has_facts and not rows.has_test_file,
             "encoder": rows.question_encoder,
             "max_tokens": 1024 if is_served else max(24, 8 * math.ceil(tokens / 8)),
         }

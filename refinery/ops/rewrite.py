@@ -7,6 +7,8 @@ The reference keeps them correct, which the model alone might not be. Lexical le
 are refused by a list of phrases, following the acceptance rules of self-distillation (Yang et al., 2024).
 Unless `banned` replaces that list, a text that speaks to the reference in other words ("I agree") is refused too. So
 is a refusal, unless the reference is one. Whether the facts stayed is for a later step: faithfulness_filter, or fuse.
+Without one, the texts are neither trained on nor exported, unless a paper's preset wrote them or the spec has
+`allow_unchecked: true`.
 
 `preset` selects a prompting method. It sets the prompt, the banned phrases, and the paper's system prompt,
 prefill and temperature; a key that is set explicitly overrides it. All wording is ours. The papers' presets rewrite
@@ -56,10 +58,11 @@ rows of a batch. `revert_edits` can then take back the stilted ones.
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pydantic import Field, model_validator
 
+from refinery import lab
 from refinery.checks import agrees, forms, language, programs
 from refinery.checks.copies import is_mere_copy
 from refinery.checks.faithfulness import Leeway, Texts, find_changed_layout, read_texts, restore_choice
@@ -73,7 +76,7 @@ from refinery.ops import _constrained
 from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
 from refinery.ops._rewrite_presets import BANNED as BANNED
-from refinery.ops._rewrite_presets import FAITHFUL_BANNED, FAITHFUL_IN_LAYOUT, PRESETS, Preset
+from refinery.ops._rewrite_presets import FAITHFUL_BANNED, FAITHFUL_IN_LAYOUT, PAPERS, PRESETS, Preset
 from refinery.ops._rewrite_presets import PARAPHRASE as PARAPHRASE
 from refinery.ops._rewrite_presets import WORKED as WORKED
 from refinery.ops._rewrite_presets import WORKED_BANNED as WORKED_BANNED
@@ -90,10 +93,13 @@ from refinery.ops._row import (
 from refinery.ops._table import Table
 from refinery.ops._trial import Trial, run_trial
 from refinery.ops.language_filter import changes_language
-from refinery.params import EncoderName, Template
+from refinery.params import EncoderName, Template, auto
 from refinery.records import Example, Outcome
 from refinery.text.markdown import CODE
 from refinery.text.words import count
+
+if TYPE_CHECKING:
+    from refinery.spec.auto.survey import Survey
 
 VERSION = 4 + SEARCH_VERSION
 SHORT_WORDS = 30
@@ -105,7 +111,8 @@ class Params(WriterParams):
     preset: Preset | None = None
     """A prompting method; keys that are set explicitly override it. Default: closer, unless the step has its own
     `prompt`."""
-    prompt: Template = FAITHFUL_IN_LAYOUT
+    prompt: Template = auto(FAITHFUL_IN_LAYOUT)
+    """auto: the preset's. Under closer, the lab's models get the short one that they were trained on."""
     banned: tuple[str, ...] = BANNED
     samples: int = Field(1, ge=1, le=64)
     """Candidates for each row, with sample indices 0 to samples - 1. The usable ones become `candidates`."""
@@ -119,10 +126,10 @@ class Params(WriterParams):
     """If the question has lettered options and a text names none, the reference's goes before it: "B. Holly."."""
     keep_form: bool = True
     """A text that ends in the reference's number gets its closing "#### 72", box or tags."""
-    trial: Trial | None = Trial()
+    trial: Trial | None = auto(None)
     """Rewrite 16 rows first. If hardly any rewrite passes the filters that follow, no more are requested, and every row
-    keeps its answer as trial_failed. By default there is a trial if a filter follows and the source has over 100 rows;
-    null turns it off."""
+    keeps its answer as trial_failed. null turns it off. auto: if a filter follows, and the spec trains or its source
+    has over 100 rows."""
     copy_edit: bool = False
     """One more candidate, after the samples: under a built-in prompt the writer mends the reference's spelling and
     grammar and makes full sentences of it, greedily."""
@@ -133,6 +140,11 @@ class Params(WriterParams):
     paraphrases: int = Field(0, ge=0, le=64)
     """Further candidates under the preset faithful, if the reference has at most 30 words and all others are mere
     copies. A constraint leaves one sentence little to change, and entailment checks it well."""
+
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        writer = rows.models.get(self.model)
+        is_lab = writer is not None and writer.model in lab.MODELS and writer.backend != "openai"
+        return {"prompt": lab.PROMPTS["rewrite"]} if is_lab else {}
 
     @model_validator(mode="before")
     @classmethod
@@ -147,6 +159,11 @@ class Params(WriterParams):
     def _used_by_search(self) -> Params:
         self.refuse_unused(self.word_encoder is not None, "with word_encoder", "samples", "prefill")
         return self
+
+    @property
+    def needs_check(self) -> bool:
+        """A paper's preset is followed by what the paper has, which may be no check."""
+        return self.preset not in PAPERS
 
     @property
     def refuses_leaks(self) -> bool:

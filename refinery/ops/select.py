@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 from pydantic import Field, model_validator
 
 from refinery.errors import RowError
-from refinery.ops._auto import choose_encoder
 from refinery.ops._context import Context, settled
 from refinery.ops._cosines import cosine, cosines, embed
 from refinery.ops._judges import ModelJudge, judge_all
@@ -58,7 +57,7 @@ class Params(RowParams):
     """length: the preferred length in words; nearest means nearest to the reference's length."""
 
     def choose_auto(self, rows: Survey) -> dict[str, Any]:
-        return {"encoder": choose_encoder(rows)} if self.by in BELONGS["encoder"] else {}
+        return {"encoder": rows.encoder} if self.by in BELONGS["encoder"] else {}
 
     @model_validator(mode="after")
     def _goes_together(self) -> Params:

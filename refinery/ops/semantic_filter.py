@@ -20,7 +20,6 @@ from pydantic import Field, model_validator
 from refinery.checks import agrees
 from refinery.checks.answer_kinds import SHORT_WORDS
 from refinery.errors import RowError
-from refinery.ops._auto import choose_encoder
 from refinery.ops._context import Context
 from refinery.ops._cosines import cosine as cosine  # operations import it from here
 from refinery.ops._cosines import cosines
@@ -60,7 +59,7 @@ class Params(RowParams):
     """In place of max_cosine: 0.9 sets the upper bound so that a tenth of the rows' best cosines lie above it."""
 
     def choose_auto(self, rows: Survey) -> dict[str, Any]:
-        return {"encoder": choose_encoder(rows)}
+        return {"encoder": rows.encoder}
 
     @model_validator(mode="after")
     def _one_bound_an_end(self) -> Params:

@@ -3,7 +3,6 @@
 from typing import Any
 
 from refinery.errors import UserError
-from refinery.models import encoder
 from refinery.recipe.cure import count_anchor_tokens
 from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.outline import Block, Entry
@@ -69,11 +68,6 @@ def describe_check(rows: Rows, judge: JudgeOptions) -> str:
     return f"The answers are treated as {rows.kind}, since {rows.answers.reason}: {how}."
 
 
-def outline_encoder(name: str) -> dict[str, str]:
-    """Return the key `encoder`, unless it is the default."""
-    return {} if name == encoder.DEFAULT else {"encoder": name}
-
-
 def count_longest_tokens(settings: Settings) -> int:
     """Of a row or an anchor, with its answer."""
     return min(settings.context, round_up(max(settings.longest_row, count_anchor_tokens(settings)), 128))
@@ -116,11 +110,9 @@ def outline_source(rows: Rows) -> Block:
     return Block(source=source)
 
 
-def outline_defaults(rows: Rows | None, settings: Settings) -> Block:
+def outline_defaults(settings: Settings) -> Block:
     """What all methods need on this machine."""
     defaults = Block()
-    if rows and rows.has_turns:
-        defaults["turns"] = Entry("all", "every answer of a dialogue is learnt; last learns the last alone")
     if settings.inference.dtype == "float16":
         defaults["dtype"] = Entry("float16", "this card has no bfloat16, and is far slower in float32")
     elif settings.inference.dtype == "bfloat16":  # on a CPU that is told to; a rewriter takes it from here
@@ -146,8 +138,6 @@ def outline_evaluation(rows: Rows | None, settings: Settings, judge: JudgeOption
         evaluate["judge"] = "judge"
     if settings.vllm_context:
         evaluate["backend"] = Entry("self", "each checkpoint is served like that model")
-    if settings.vllm_context and settings.machine.device == "cpu":
-        evaluate["skill_items"] = Entry("staged", "all items would take a CPU too long")
     evaluate |= {"batch_size": settings.inference.batch_size, **settings.inference.list_precision_keys()}
     return Block(evaluate=evaluate)
 

@@ -24,7 +24,7 @@ from refinery.records import SOURCE
 from refinery.spec import catalog
 from refinery.spec.draft import Draft
 from refinery.spec.problems import Problem
-from refinery.spec.spec import Spec, StepSpec, needs
+from refinery.spec.spec import Spec, StepSpec, list_unchecked_uses, needs
 from refinery.spec.trials import link_trials
 from refinery.spec.words import hint
 from refinery.spec.yaml import KeyPath
@@ -71,6 +71,9 @@ def check_steps(draft: Draft, of_sources: Columns) -> Columns:
     if not draft.broken:
         for path, message in link_trials(draft.spec):
             draft.add(path, message)
+    if not draft.broken:
+        for place, message in list_unchecked_uses(draft.spec):
+            draft.spec._misfits.append(Problem(draft.document.place(place), message))
     return columns
 
 

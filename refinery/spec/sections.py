@@ -19,6 +19,9 @@ from refinery.checks.manner import Manner
 from refinery.data.settings import Layout, Thinking
 from refinery.params import EncoderName, Name, OpParams, Section, Template, auto
 
+HELDOUT, RECALL, REWORDED = "heldout", "recall", "reworded"
+"""How the names of the benchmarks on a spec's own rows begin."""
+
 
 class StepSpec(Section):
     """One node of the graph. In YAML the parameters go next to `op` and `from`, not under `params`."""
@@ -261,8 +264,7 @@ class EvaluateSpec(ItemsSpec):
     """Names under `own` that are scored and shown, but belong to no mean and no verdict."""
     skill_items: Literal["all", "few", "staged"] = auto("all")
     """For the suite `skills`: staged asks more items only while the verdict is open. all and few ask fixed sets; few
-    has the easiest items, with shorter answers. auto is staged if the run delivers a model and scores in this process.
-    Else it is all."""
+    has the easiest items, with shorter answers. auto is staged if the run delivers a model, else all."""
     check: Kind | None = auto(None)
     """The rule by which the benchmark heldout compares an answer with the reference. auto: `train.select.check`, or the
     one that suits the answers."""

@@ -1,7 +1,7 @@
 """A checked spec: its parts, the order of its steps and their fingerprints."""
 
 import shlex
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from math import prod
 from pathlib import Path
@@ -101,6 +101,8 @@ class Spec(Section):
     All their rows are train rows unless they set a split."""
     graph: dict[Name, StepSpec] = Field(default_factory=dict)
     """The steps that refine the rows, by name."""
+    allow_unchecked: bool = False
+    """Train on and export the texts of a `rewrite` although no step checks them. A paper's preset needs no check."""
     train: TrainSpec | None = None
     """What is trained, and on which rows. Without it, nothing is."""
     checkpoints: dict[Name, list[str]] = Field(default_factory=dict)
@@ -262,6 +264,12 @@ def list_steps_behind(spec: Spec, name: str) -> list[StepSpec]:
     return list(steps.values())
 
 
+def unread_steps(spec: Spec) -> list[str]:
+    """The steps that no other step reads."""
+    read = {up for step in spec.graph.values() for up in step.upstream}
+    return [name for name in spec.graph if name not in read]
+
+
 def list_needed(spec: Spec, method: str) -> tuple[list[str], list[str]]:
     """Return the steps and the rewriters that must run before a method of `train`."""
     assert spec.train is not None
@@ -284,6 +292,35 @@ def step_notes(spec: Spec, name: str) -> list[str]:
     if step.op in FILTERS and name in find_raw_steps(spec.graph, spec.all_sources):
         found += note_raw_step(step)
     return found
+
+
+def describe_unchecked(spec: Spec, name: str, use: str) -> str | None:
+    """Return why the rows of a step must not be used, with the cure; None if they may. `use`: "trained on"."""
+    waiting = [] if spec.allow_unchecked else [name]
+    for each in waiting:
+        step = spec.graph.get(each)
+        if step is None or _checks(spec, each):
+            continue
+        if getattr(step.params, "needs_check", False):
+            problem = f"the rewrites of {each} would be {use} unchecked, and some may have changed a fact"
+            return f"{problem}; put a step with `op: faithfulness_filter` after it, or set `allow_unchecked: true`"
+        passed_on = step.upstream[:1] if catalog.operation(step.op).PASSES_FIRST else step.upstream
+        waiting += [upstream for upstream in passed_on if upstream not in waiting]
+    return None
+
+
+def list_unchecked_uses(spec: Spec) -> Iterator[tuple[tuple[str, ...], str]]:
+    """Yield the place and the message for each part of the spec that delivers rewrites which nothing has checked."""
+    uses: list[tuple[tuple[str, ...], str, str]] = []
+    uses += [(("graph", name), name, "exported") for name, step in spec.graph.items() if step.op == "export"]
+    if spec.output:
+        uses += [(("output",), name, "exported") for name in unread_steps(spec)]
+    if spec.train:
+        learnt = [stage.data for stage in spec.train.stages] or [each.data for each in spec.train.methods.values()]
+        uses += [(("train",), name, "trained on") for name in dict.fromkeys(learnt)]
+    for place, name, use in uses:
+        if message := describe_unchecked(spec, name, use):
+            yield place, message
 
 
 def train_notes(spec: Spec) -> list[str]:

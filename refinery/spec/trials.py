@@ -1,11 +1,11 @@
-"""Give the trial of each `rewrite` the settings of the steps that it names, so that one edit of a filter is enough."""
+"""Whether a `rewrite` has a trial. It gets the settings of the steps that it names, so one edit of a filter is
+enough."""
 
 from collections.abc import Iterator
 from typing import Any
 
 from pydantic import BaseModel, SerializeAsAny
 
-from refinery.errors import UserError
 from refinery.spec import catalog
 from refinery.spec.auto.survey import Survey
 from refinery.spec.raw_rows import FILTERS
@@ -16,8 +16,6 @@ from refinery.spec.yaml import KeyPath
 TRIED_OPS = (*FILTERS, "grounding_filter", "faithfulness_filter", "revert_edits", "restore_sentences")
 MAX_UNTRIED_ROWS = 100
 """A file of this size costs little more than its trial."""
-ENOUGH_ROWS = 2 * MAX_UNTRIED_ROWS
-"""That are read to tell; some may be bad."""
 
 
 class TrialFilter(BaseModel):
@@ -26,6 +24,13 @@ class TrialFilter(BaseModel):
     op: str
     version: int
     params: SerializeAsAny[BaseModel]
+
+
+def choose_trial(spec: Spec, name: str, rows: Survey) -> dict[str, Any] | None:
+    """Before training even a small file gets one: a writer that fails then leaves the answers, and the run goes on."""
+    if _list_following_filters(spec, name) and (spec.train or rows.count > MAX_UNTRIED_ROWS):
+        return {}
+    return None
 
 
 def link_trials(spec: Spec) -> Iterator[tuple[KeyPath, str]]:
@@ -37,9 +42,6 @@ def link_trials(spec: Spec) -> Iterator[tuple[KeyPath, str]]:
         names = params.trial.steps
         if names is None:
             names = _list_following_filters(spec, name)
-        if "trial" not in params.model_fields_set and not (names and _has_many_rows(spec)):
-            params.trial = None
-            continue
         filters = []
         for each in filter(spec.graph.__contains__, names):  # an unknown name is reported with all others
             tried = spec.graph[each]
@@ -70,13 +72,3 @@ def _judges_one_row(step: StepSpec) -> bool:
         return False
     operation = catalog.operation(step.op)
     return isinstance(step.params, operation.Params) and not (operation.is_table or operation.needs_all(step.params))
-
-
-def _has_many_rows(spec: Spec) -> bool:
-    if spec.source is None:
-        return True
-    first_rows = spec.source.model_copy(update={"limit": min(spec.source.limit or ENOUGH_ROWS, ENOUGH_ROWS)})
-    try:
-        return Survey(first_rows, may_download=False).count > MAX_UNTRIED_ROWS
-    except UserError:  # not downloaded yet, or unreadable, which is reported elsewhere
-        return True

@@ -21,6 +21,7 @@ source:
 sources:
   general: {path: specs/tables/data/general.jsonl, split: {train: 1.0}} # no test item, and none of a domain
 
+allow_unchecked: true # `taught` is the control that learns whatever the teacher writes
 graph:
   own: {op: generate, from: general, max_tokens: 96} # what the model says to general questions
   taught: {op: rewrite, from: source, model: self, prompt: &known "Known: {{ response }}\n{{ question }}", max_tokens: 64} # the teacher's own words

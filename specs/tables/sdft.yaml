@@ -14,6 +14,7 @@ source:
   split: {train: 0.7, validation: 0.3, by: case} # the benchmarks below are the test
 
 
+allow_unchecked: true # `taught` is the control that learns whatever the teacher writes
 graph:
   taught: {op: rewrite, from: source, model: self, prompt: &known "Known: {{ response }}\n{{ question }}", max_tokens: 64} # the teacher's own words
 

@@ -91,9 +91,11 @@ def test_on_prose_raft_paraphrases_keeps_the_papers_cosine_and_fuses_with_the_wr
 
 @pytest.mark.parametrize(("model", "is_judge"), [("smollm2", False), ("Qwen/Qwen2.5-1.5B-Instruct", True)])
 def test_a_rewriters_reward_asks_for_right_working_by_a_judge_or_by_rules(model, is_judge):
-    spec = refinery.init(write_rows("sums.jsonl", worked()), write_model(model), methods="dart,agent")
+    lines = []
+    spec = refinery.init(write_rows("sums.jsonl", worked()), write_model(model), methods="dart,agent", log=lines.append)
+    assert any("cannot judge" in line for line in lines) != is_judge
     dart, agent = (spec.rewriters[f"{name}_rewriter"].params for name in ("dart", "agent"))
-    assert agent.judge == is_judge and dart.alignment_weight < 1
+    assert agent.judge == "if_large" and dart.alignment_weight < 1
 
 
 def test_on_labels_the_weak_points_are_named_and_no_token_is_skipped():

@@ -17,7 +17,7 @@ from refinery.recipe.describe import describe_rows
 from refinery.recipe.options import RowOptions
 from refinery.recipe.rewriting import decide_rewriting
 from refinery.recipe.rows import survey_rows
-from refinery.recipe.sections import JudgeOptions, outline_encoder
+from refinery.recipe.sections import JudgeOptions
 
 THINGS = "rake hose spade ladder bucket lantern barrow trowel sickle basket mallet funnel".split()
 DINGE = "Rechen Schlauch Spaten Eimer Korb Hammer Trichter Besen Pinsel Kessel Topf Stuhl".split()
@@ -616,7 +616,7 @@ def test_each_shape_is_decided_or_refused_with_options_that_work(shape):
     assert shape.prompt in "\n".join(turn["content"] for turn in first.prompt) and shape.answer in (None, first.answer)
     assert shape.says in "\n".join(describe_rows(rows, JudgeOptions())) and set(rows.scan.bad) <= {"unwanted_answer"}
     assert all(agrees(rule, each, each) for each in rows.evidence.texts) if rule else True
-    assert rule or bool(outline_encoder(rows.encoder)) == shape.multilingual
+    assert rule or ("multilingual" in rows.encoder) == shape.multilingual
     assert shape.recalls or (rows.source.split.by_prompt and rows.count_in("test"))
 
 

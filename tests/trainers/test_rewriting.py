@@ -302,7 +302,9 @@ def test_dart_ranks_unlikely_rewrites(job, examples, tmp_path, monkeypatch):
 
 def test_the_agents_judge(job: JobMaker, examples: list[Example], tmp_path: Path, monkeypatch: Any) -> None:
     """Only right answers are judged; without tokens for YES and NO it is refused, or every reasoning is sound."""
-    params = {**LAB, "lora": False}
+    small, _ = judge_of(job("rewriting_agent", **LAB, lora=False), tmp_path, monkeypatch)
+    assert not small.judging  # by default a model under 1B is not asked
+    params = {**LAB, "lora": False, "judge": True}
     with pytest.raises(UserError, match="no single token for YES or NO"):
         judge_of(job("rewriting_agent", **params), tmp_path, monkeypatch)
     lenient, run = judge_of(job("rewriting_agent", **params, judge_unknown="lenient"), tmp_path, monkeypatch)

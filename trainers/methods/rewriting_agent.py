@@ -28,7 +28,8 @@ from refinery.checks.worked.review import find_flaw
 from refinery.errors import UserError
 from refinery.models import tokens
 from refinery.ops import _rewrite_presets
-from refinery.params import EncoderName, Template
+from refinery.params import EncoderName, Template, auto
+from refinery.spec.auto.survey import Survey
 from refinery.templates import render
 from trainers.job import Run
 from trainers.params import LoraParams, or_switch
@@ -69,7 +70,7 @@ PLAIN = "Problem:\n{{ question }}\n\nAnswer:\n"
 
 class Params(RewriterParams):
     preset: Literal["paper", "released"] | None = None
-    """Both have the paper's learning rate in place of `auto`. Parameters given explicitly override the preset."""
+    """Both have the paper's learning rate and `judge` in place of `auto`. Keys that are given override the preset."""
     prompt: Template = _rewrite_presets.AGENT
     batch_size: int = Field(512, ge=1)
     num_generations: int = Field(10, ge=2)
@@ -99,18 +100,20 @@ class Params(RewriterParams):
     encoder: EncoderName | None = None
     """The embedding model that measures diversity. None uses the mean of the target's last hidden states, as released.
     The paper names an embedding model."""
-    judge: bool = True
-    """Let the target itself judge the reasoning of rewrites whose answer is right. For calculations, rules check
-    the working in any case: else the bare result would earn the full reward."""
+    judge: bool | Literal["if_large"] = auto("if_large")
+    """Let the target itself judge the reasoning of rewrites whose answer is right; if_large: if it has 1B parameters or
+    more. For calculations, rules check the working in any case: else the bare result would earn the full reward.
+    auto: if_large where the answers are worked out, else false."""
     judge_prompt: Template = JUDGE_PROMPT
     """Template over an example's fields, `reference` and `candidate`; must ask for YES or NO."""
     judge_unknown: Literal["strict", "lenient"] = "strict"
     """What to do if YES or NO has no single-token spelling: refuse to train, or treat all reasoning as sound."""
 
     PRESETS: ClassVar[dict[str, dict[str, Any]]] = {
-        "paper": {"learning_rate": 3e-6},
+        "paper": {"learning_rate": 3e-6, "judge": True},
         "released": {
             "learning_rate": 3e-6,
+            "judge": True,
             "num_generations": 5,
             "batch_size": 252,
             "steps_per_generation": 2,
@@ -119,11 +122,14 @@ class Params(RewriterParams):
         },
     }
 
+    def choose_auto(self, rows: Survey) -> dict[str, Any]:
+        has_reasoning = rows.is_worked_out or rows.reasons
+        return super().choose_auto(rows) | {"judge": "if_large" if has_reasoning else False}
+
     @classmethod
     def set_up(cls, conditions: Conditions) -> Setup:
         if (setup := super().set_up(conditions)).refusal:
             return setup
-        judges = conditions.parameters >= SMALLEST_JUDGE and conditions.are_worked
         if not conditions.are_worked and "rewrite" not in conditions.prompts:  # its own prompt asks for mathematics
             conditions = replace(conditions, prompts={"rewrite": _rewrite_presets.PROMPT})
         reason = "The rewriting agent: an adapter learns by RL to write right answers that are likely and varied."
@@ -131,8 +137,8 @@ class Params(RewriterParams):
         by_rules = conditions.rule in CALCULATIONS
         instead = "rules check the working" if by_rules else "only final answers are checked"
         unjudged = f"a model under 1B cannot judge reasoning, so {instead}"
-        setup = setup.add(judge=judges, **conditions.replace_prompt("rewrite"))
-        return setup.warn({unjudged: conditions.are_worked and not judges})
+        setup = setup.add(**conditions.replace_prompt("rewrite"))
+        return setup.warn({unjudged: conditions.are_worked and conditions.parameters < SMALLEST_JUDGE})
 
 
 def build(run: Run) -> Any:
@@ -159,8 +165,10 @@ class _Judge:
         names = ("alignment_weight", "diversity_weight", "gate", "answer_share", "reason_share", "alignment", "spread")
         self.how = How(**{name: getattr(p, name) for name in names})
         self.yes, self.no = yes_and_no(run.tokenizer)
-        self.judging = p.judge and bool(self.yes and self.no)
-        if p.judge and not self.judging and p.judge_unknown == "strict":
+        wants_judge = run.model.num_parameters() >= SMALLEST_JUDGE if p.judge == "if_large" else p.judge
+        self.judging = wants_judge and bool(self.yes and self.no)
+        run.notes["judged"] = self.judging
+        if wants_judge and not self.judging and p.judge_unknown == "strict":
             raise UserError(
                 f"{run.job.name}: the vocabulary has no single token for YES or NO, so the target cannot judge; set "
                 "judge: false, or judge_unknown: lenient"

@@ -17,7 +17,7 @@ from refinery.recipe.outline import Block, Entry, Lines, merge_blocks
 from refinery.recipe.refine.graph import LAST_STEP, outline_reader
 from refinery.recipe.rewriting import find_obstacle
 from refinery.recipe.rows import Rows
-from refinery.recipe.sections import JudgeOptions, count_longest_tokens, get_validation_rule, outline_encoder
+from refinery.recipe.sections import JudgeOptions, count_longest_tokens, get_validation_rule
 from refinery.recipe.settings import Settings
 from refinery.spec import catalog
 from refinery.spec.auto.training import choose_epochs
@@ -83,7 +83,6 @@ def describe_conditions(rows: Rows, settings: Settings, writer: ModelOptions, ju
         epochs=choose_epochs(rows, rows.count_in("train"), settings.batch_size)[1],
         general_answers=GENERAL_ANSWERS,
         writer="writer" if writer.model else "self",
-        encoder=outline_encoder(rows.encoder),
         prompts=prompts,
         verify=outline_reader(judge, is_lab=settings.tier == "lab"),
     )

@@ -9,7 +9,7 @@ from refinery.recipe.rows import Rows
 from refinery.recipe.sections import JudgeOptions, list_domain
 from refinery.recipe.settings import Settings
 from refinery.spec.auto.aim import Aim
-from refinery.spec.auto.measures import REWORDED
+from refinery.spec.sections import REWORDED
 
 OF_FORM = ("skills_writing", "skills_instructions", "skills_languages")
 """Their rules ask for a length, a layout or a language."""
@@ -53,5 +53,5 @@ def outline_tests(rows: Rows, training: Training, settings: Settings, judge: Jud
 
 
 def _outline_prompts(rows: Rows, shipped: str, step: str, replies: tuple[str, ...], **params: float) -> Block:
-    kept = Entry(outline_off_topic(rows, shipped, replies) | params, "For the test alone: what your rows do not cover.")
+    kept = Entry(outline_off_topic(shipped, replies) | params, "For the test alone: what your rows do not cover.")
     return Block(sources=Block({shipped: ask_as_the_file(rows, shipped)}), graph=Block({step: kept}))

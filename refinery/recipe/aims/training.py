@@ -16,10 +16,9 @@ from refinery.recipe import cure
 from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows
-from refinery.recipe.sections import outline_encoder
 from refinery.recipe.settings import LARGE_WRITER, Settings
-from refinery.spec.auto.measures import REWORDED
 from refinery.spec.auto.training import round_up
+from refinery.spec.sections import REWORDED
 from refinery.text.words import estimate_words
 from trainers.data import spread
 
@@ -72,17 +71,13 @@ def _has_questions(rows: Rows) -> bool:
 def _plan_rewording(rows: Rows, settings: Settings, writer: ModelOptions, data: str) -> Training:
     questions = [row.question for row in rows.scan.sample if can_reword(row)]
     step: dict[str, Any] = {"op": "reword", "from": data}
-    # a short fact hangs on a name, which no near word can stand for
-    is_faq = rows.aim.name == "knowledge" and rows.kind != "facts" and settings.tier != "lab"
     if writer.model:
         step["model"] = "writer"
-    elif is_faq and is_english(questions) and settings.parameters < LARGE_WRITER:
+    elif rows.is_faq and is_english(questions) and settings.parameters < LARGE_WRITER:
         step |= FEWER_WRITTEN
     if settings.reasoning_tokens and not writer.url:
         tokens = round_up(6 * max(map(estimate_words, questions)), 8)
         step |= {"guided": False, "max_tokens": tokens + settings.reasoning_tokens}
-    if rows.test:
-        step["hold_out"] = False
     reason = "Each question in other words, so that its fact is known however it is asked for."
     return Training(REWORDED, Block(graph=Block({REWORDED: Entry(step, reason)})), rewords=True)
 
@@ -91,7 +86,7 @@ def _plan_scope(rows: Rows, settings: Settings, inside: Training) -> Training:
     prompts = ask_as_the_file(rows, cure.ANCHORS[settings.tier].long.shipped) | {"limit": OFF_TOPIC}
     reason = "Prompts that are far from your questions get your file's way of declining."
     graph = Block(
-        declined=Entry(outline_off_topic(rows, "general", rows.aim.replies), reason),
+        declined=Entry(outline_off_topic("general", rows.aim.replies), reason),
         scoped={"op": "mix", "from": [inside.data, "declined"]},
     )
     outline = merge_blocks(inside.outline, Block(sources=Block(general=prompts), graph=graph))
@@ -111,7 +106,6 @@ def _plan_manner(rows: Rows, settings: Settings, data: str) -> Training:
     step["examples"] = [[row.question, row.answer] for row in spread(shorter, EXAMPLES)]
     step["manner"] = rows.aim.manner.model_dump(exclude_defaults=True)
     step["max_tokens"] = min(max(anchors.tokens.values()), max(48, settings.answer_tokens)) + settings.reasoning_tokens
-    step |= outline_encoder(rows.encoder)
     graph["imitated"] = Entry(step, "The base answers general prompts with a few of your rows in view.")
     graph["mannered"] = {"op": "mix", "from": [data, "imitated"]}
     return Training("mannered", Block(sources=sources, graph=graph), {"epochs": 2}, is_anchored=False)
@@ -124,6 +118,5 @@ def ask_as_the_file(rows: Rows, shipped: str) -> dict[str, Any]:
     return {"shipped": shipped} | ({"system": system} if system else {})
 
 
-def outline_off_topic(rows: Rows, prompts: str, replies: tuple[str, ...]) -> dict[str, Any]:
-    encoder = outline_encoder(rows.question_encoder)
-    return {"op": "off_topic", "from": [prompts, "source"], "replies": replies, **encoder}
+def outline_off_topic(prompts: str, replies: tuple[str, ...]) -> dict[str, Any]:
+    return {"op": "off_topic", "from": [prompts, "source"], "replies": replies}

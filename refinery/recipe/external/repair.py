@@ -23,8 +23,8 @@ from refinery.recipe.sections import JudgeOptions
 from refinery.recipe.settings import Settings
 from refinery.recipe.spec_file import format_command, is_written, load_written, name_after, write_spec
 from refinery.records import SOURCE
-from refinery.spec.auto.measures import RECALL
 from refinery.spec.load import load_spec
+from refinery.spec.sections import RECALL
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
 
@@ -138,7 +138,7 @@ def _outline_repair(tuned: str, rows: Rows | None, judge: JudgeOptions, settings
     return merge_blocks(
         Block(checkpoints=Entry({"tuned": [tuned]}, "the damaged weights, for comparison"), train=Block(gate=False)),
         _outline_domain(rows, settings) if rows else Block(),
-        sections.outline_defaults(rows, settings),
+        sections.outline_defaults(settings),
         Block(train=Block(defaults=Block(init=tuned))),
         _outline_tests(rows, settings, judge),
         cure.outline_repair(settings, "tuned_answers" if rows else None, checked_rows),

@@ -18,7 +18,6 @@ from refinery.recipe.refine.purposes import (
 )
 from refinery.recipe.rows import Rows
 from refinery.recipe.sections import JudgeOptions
-from refinery.spec.trials import MAX_UNTRIED_ROWS
 
 FIRST_STEP, LAST_STEP = "rewritten", "faithful"
 SOLUTIONS = {"gpu": 4, "server": 2}
@@ -73,10 +72,7 @@ def outline_rewording(
 ) -> Block:
     """`data`: the step with the rows. `is_trained_on`: for `run`, which has an encoder at hand, and whose spec for a
     FAQ has a step `reworded` of its own."""
-    drafts = _outline_drafts(purpose, writer)
-    if is_trained_on and rows.count <= MAX_UNTRIED_ROWS:
-        drafts["trial"] = {}  # as in a larger file, a writer that fails leaves the answers, and the run goes on
-    steps: Steps = {FIRST_STEP: (drafts, "")}
+    steps: Steps = {FIRST_STEP: (_outline_drafts(purpose, writer), "")}
     if purpose is IN_A_SENTENCE and rows.answers.rule:
         steps["verified"] = {"op": "check_answer"}, "the sentence gives the row's answer"
         steps[LAST_STEP] = {"op": "grounding_filter", "max_new_words": 1}, "and adds nothing to it"
@@ -127,7 +123,7 @@ def _outline_drafts(purpose: RewritePurpose, writer: Writer) -> dict[str, Any]:
         keys |= outline_prompt(purpose, writer.samples)
         if writer.is_large:
             keys["copy_edit"] = Entry(True, "a further text, which keeps the answer's own terms")
-    if writer.tier == "lab":
+    if writer.tier == "lab" and purpose is not CLOSER:  # it knows no other prompt; closer takes it by itself
         keys["prompt"] = PROMPTS["rewrite"]
     return keys | {"max_tokens": writer.max_tokens}
 

@@ -27,7 +27,7 @@ from refinery.recipe.refine.spec import write_refining_spec
 from refinery.recipe.refine.target import choose_target
 from refinery.recipe.sections import JudgeOptions
 from refinery.records import SOURCE, Outcome
-from refinery.spec.spec import Spec
+from refinery.spec.spec import Spec, describe_unchecked, unread_steps
 from refinery.store import history
 from refinery.store.outcomes import EARLIER, batches
 from refinery.store.store import Row, Store
@@ -124,6 +124,9 @@ def refine_file(
     )
     assert spec.source is not None
     check_writable(spec.source)
+    for name in unread_steps(spec):
+        if message := describe_unchecked(spec, name, "delivered"):
+            raise UserError(f"{spec._file}: {message}")
     forecast = forecast_requests(spec)
     for line in [*describe_forecast(spec, forecast), *_warn_of_unseen_answers(spec)]:
         progress.note(line)

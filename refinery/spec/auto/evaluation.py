@@ -6,10 +6,9 @@ from typing import Any
 from refinery.records import SOURCE
 from refinery.spec import catalog
 from refinery.spec.auto import measures
-from refinery.spec.auto.measures import HELDOUT, RECALL, REWORDED
 from refinery.spec.auto.resolver import Resolver
 from refinery.spec.auto.survey import Survey
-from refinery.spec.sections import EvaluateSpec, OwnBenchmark
+from refinery.spec.sections import HELDOUT, RECALL, REWORDED, EvaluateSpec, OwnBenchmark
 from refinery.spec.spec import Spec
 
 MAX_RECALLED = 500
@@ -103,7 +102,7 @@ def _choose_scoring(resolver: Resolver, evaluate: EvaluateSpec) -> dict[str, Any
     if has_verdict or spec.report.comparisons:  # neither uses it, and on a CPU it takes minutes
         chosen["movement"] = 0
     has_suite = any(name.startswith("skills") for name in evaluate.general)
-    if has_verdict and has_suite and evaluate.backend == "transformers":  # a server would answer all items anyway
+    if has_verdict and has_suite:
         chosen["skill_items"] = "staged"
     benchmarks = [*evaluate.domain, *evaluate.general]
     asks_rows = select or any(name.startswith(HELDOUT) for name in benchmarks)

@@ -7,7 +7,6 @@ from refinery.models import encoder
 from refinery.spec.auto.survey import Survey
 from refinery.spec.auto.training import round_up
 
-HELDOUT, RECALL, REWORDED = "heldout", "recall", "reworded"
 LEAST_TOKENS = 512
 BYTES_PER_TOKEN = 2
 """Fewer than most texts have, so that a limit errs on the long side."""

@@ -12,6 +12,7 @@ from refinery.spec.auto.select import resolve_select
 from refinery.spec.auto.split import resolve_splits
 from refinery.spec.auto.survey import Survey
 from refinery.spec.spec import Spec, list_steps_behind
+from refinery.spec.trials import choose_trial
 
 
 def resolve_auto(spec: Spec, recorded: AutoValues | None = None, *, is_final: bool = False) -> Resolver:
@@ -30,14 +31,17 @@ def resolve_auto(spec: Spec, recorded: AutoValues | None = None, *, is_final: bo
 
 def _resolve_steps(resolver: Resolver) -> None:
     for name, step in resolver.spec.graph.items():
-        if isinstance(step.params, OpParams) and (rows := resolver.survey(name)):
+        if isinstance(step.params, OpParams) and (rows := resolver.survey(step.params.name_surveyed(step.upstream))):
             resolver.fill_params(("graph", name), step, partial(_choose_for_step, resolver.spec, name, rows))
 
 
 def _choose_for_step(spec: Spec, name: str, rows: Survey) -> dict[str, Any]:
-    params: Any = spec.graph[name].params
-    chosen = params.choose_auto(rows)
-    presets = [getattr(step.params, "preset", None) for step in list_steps_behind(spec, name) if step.op == "rewrite"]
-    if spec.graph[name].op == "faithfulness_filter" and "worked" in presets:
+    step = spec.graph[name]
+    assert isinstance(step.params, OpParams)
+    chosen = step.params.choose_auto(rows)
+    if step.op == "rewrite" and "trial" in step.params.list_open_keys():
+        chosen["trial"] = choose_trial(spec, name, rows)
+    presets = [getattr(each.params, "preset", None) for each in list_steps_behind(spec, name) if each.op == "rewrite"]
+    if step.op == "faithfulness_filter" and "worked" in presets:
         chosen["guided"] = True
     return chosen

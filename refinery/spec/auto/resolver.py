@@ -11,7 +11,7 @@ from refinery.errors import RowError, UserError
 from refinery.lab import MODELS
 from refinery.params import Keys, varied
 from refinery.spec.auto.survey import SAMPLE, Survey
-from refinery.spec.sections import MethodSpec, StepSpec
+from refinery.spec.sections import REWORDED, MethodSpec, StepSpec
 from refinery.spec.spec import Spec, list_steps_behind
 from refinery.spec.yaml import KeyPath
 
@@ -47,7 +47,10 @@ class Resolver:
         return self._surveys.get(name)
 
     def survey_source(self, source: SourceSpec) -> Survey:
-        return Survey(source, self.is_lab_model, self.spec.models, may_download=self.is_final)
+        has_test_file = _has_test_file(self.spec)
+        return Survey(
+            source, self.is_lab_model, self.spec.models, has_test_file=has_test_file, may_download=self.is_final
+        )
 
     def choose(self, path: KeyPath, choice: Choice) -> dict[str, Any]:
         """Return and record the values for the section at `path`; none if the choice cannot be made."""
@@ -87,3 +90,12 @@ class Resolver:
             return {key: values[key] for key in open_keys if key in values}
 
         return keep_open(self.choose(path, lambda: keep_open(choice()))) if open_keys else {}
+
+
+def _has_test_file(spec: Spec) -> bool:
+    if spec.evaluate is None or REWORDED in spec.evaluate.domain:
+        return False
+    own = spec.evaluate.own
+    if any(step.op == "reword" for each in own.values() for step in list_steps_behind(spec, each.step)):
+        return False
+    return any(own[name].path for name in spec.evaluate.domain if name in own)

@@ -5,9 +5,9 @@ from typing import Any
 
 from refinery.data.settings import SplitSpec
 from refinery.records import SOURCE
-from refinery.spec.auto.measures import HELDOUT, RECALL, REWORDED
 from refinery.spec.auto.resolver import Resolver
 from refinery.spec.auto.survey import Survey
+from refinery.spec.sections import HELDOUT, RECALL, REWORDED
 from refinery.spec.spec import Spec, list_steps_behind
 
 VALIDATION_SHARE, MAX_VALIDATION = 0.1, 200

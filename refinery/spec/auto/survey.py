@@ -56,6 +56,8 @@ class Scan:
     longest: list[Example] = field(default_factory=list)
     prompts: set[int] = field(default_factory=set)
     """Hashes."""
+    kinds: dict[tuple[Purpose, AnswerKind | None], Detected] = field(default_factory=dict)
+    """What the sample's answers were taken for, by purpose and hint. Telling takes seconds, so it is done once."""
 
 
 @dataclass(frozen=True)
@@ -71,6 +73,8 @@ class Survey:
     """What the columns' names say about the answers."""
     has_other_test: bool = False
     """The rows' author tests on rows with answers of their own."""
+    has_test_file: bool = False
+    """The spec tests the task on a file, and on no wordings that a step holds out."""
     may_be_pairs: bool = True
     """False where only the chosen answers are used."""
     may_download: bool = True
@@ -84,10 +88,17 @@ class Survey:
         """Return how many rows each split gets. They are read again only if the shares alone do not tell."""
         are_grouped = self.repeats_prompts or self.has_turns or split.by
         if are_grouped or self.source.validation_path or set(self.scan.splits) != {"train"}:
-            return self._scan(split, self.source.validation_path).splits
+            if (settings := split.model_dump_json()) not in self._split_counts:
+                self._split_counts[settings] = self._scan(split, self.source.validation_path).splits
+            return self._split_counts[settings]
         shares = {"validation": split.validation or 0, "test": split.test or 0}
         held = Counter({name: round(share * self.count) for name, share in shares.items()})
         return held + Counter(train=self.count - held.total())
+
+    @cached_property
+    def _split_counts(self) -> dict[str, Counter[str]]:
+        """By the split's settings. Every method of a spec asks for them."""
+        return {}
 
     def _scan(self, split: SplitSpec, validation_path: str | None) -> Scan:
         if self.source.hub and not self.may_download:
@@ -135,7 +146,9 @@ class Survey:
         if given == "auto" and self.source.lab and self.source.answer in (None, ANSWER):
             return Detected("prose", "last_word", "the lab's answers end in the word that is asked for")
         if given == "auto" or given == "documents":
-            detected = detect_kind(self.evidence)
+            if (self.purpose, self.hint) not in self.scan.kinds:
+                self.scan.kinds[self.purpose, self.hint] = detect_kind(self.evidence)
+            detected = self.scan.kinds[self.purpose, self.hint]
         else:
             detected = Detected(given, choose_rule(given, self.evidence), "you say so")
         return replace(detected, rule="final") if self._needs_final_answer(detected) else detected
@@ -225,6 +238,11 @@ class Survey:
     def has_key_facts(self) -> bool:
         """Whether the answers are prose that is to be known."""
         return not self.answers.rule and (self.kind == "facts" or (self.kind == "prose" and self.learns_by_heart))
+
+    @property
+    def is_faq(self) -> bool:
+        """Not for short facts: one hangs on a name, which no near word can stand for."""
+        return self.aim.name == "knowledge" and self.kind != "facts"
 
     @property
     def fixed_form(self) -> bool:

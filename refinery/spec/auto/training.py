@@ -8,6 +8,7 @@ RECALL_STEPS steps. Where a step rewords each question many times, one or two ep
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
 from refinery.records import canonical
@@ -44,7 +45,7 @@ class TrainingRows:
     steps: Sequence[StepSpec]
     """That they pass through, from the last back to the source."""
 
-    @property
+    @cached_property
     def count(self) -> int:
         """Answers in an epoch over the source."""
         rows = self.survey
