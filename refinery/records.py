@@ -37,6 +37,10 @@ OWN_PREFIX = "refinery_"
 NOT_LEARNT = "refinery_not_learnt"
 """A row's column that numbers the assistant turns of its prompt, from 0, that are marked as not to be trained on."""
 
+TURN, SPLIT_TURNS = "refinery_turn", "refinery_split_turns"
+"""Columns between `split_turns` and `join_turns`: the index of the turn that a row was made of, and in the dialogue's
+own row all those indices."""
+
 TEMPLATE_KWARGS = "refinery_template_kwargs"
 """A row's column with variables for the chat template, as JSON: `tools`, `enable_thinking`. On the way to the template
 it is a key of the prompt's last turn."""

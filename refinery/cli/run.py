@@ -25,7 +25,11 @@ if TYPE_CHECKING:
 SHOWN = 400
 """Characters of a text that `refine` prints."""
 SHOWN_PAIRS = 3
-GLOSSES = {"ratio_high": " (too long beside the original)", "ratio_low": " (too short beside the original)"}
+GLOSSES = {
+    "ratio_high": " (too long beside the original)",
+    "ratio_low": " (too short beside the original)",
+    "incomplete": " (rows that stay whole, since one of their texts failed)",
+}
 """For the reasons whose names do not say it."""
 
 
@@ -139,6 +143,13 @@ def refine(
             "--whole", help="Write a workbook, a JSON object or a folder as such, not as CSV, an array or one file."
         ),
     ] = False,
+    last_answer: Annotated[
+        bool, typer.Option("--last-answer", help="Of a dialogue, rewrite only the last answer. Default: every answer.")
+    ] = False,
+    whole_row: Annotated[
+        bool,
+        typer.Option("--whole-row", help="With --purpose translate: the questions and the system prompt too."),
+    ] = False,
 ) -> None:
     about_rows = options.row_options(locals())
     from refinery.recipe.refine.documents import QuestionsFile
@@ -152,6 +163,8 @@ def refine(
             model_url=model_url,
             to=to,
             whole=whole,
+            last_answer=last_answer,
+            whole_row=whole_row,
             fuse=fuse,
             overrides=set_,
             progress=Display(),

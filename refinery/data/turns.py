@@ -20,6 +20,7 @@ from refinery.data.settings import SourceSpec
 from refinery.errors import RowError
 from refinery.records import TOOLS, Example, Message, json_bytes
 from refinery.templates import missing, render, same, variable
+from refinery.text.markdown import CODE
 
 NOTHING = ("nan", "none", "null", "n/a", "<noinput>")
 """Placeholders that programs write into empty cells."""
@@ -30,6 +31,7 @@ ENDS = (
 """End tokens; training appends its own."""
 MARKUP = re.compile(r"<\|\w+\|>|<(start|end)_of_turn>|\[/?INST\]")
 """Markup that chat templates put around turns."""
+CALL = re.compile(r"<tool_call>.*?</tool_call>", re.DOTALL)
 
 
 @dataclass(slots=True)
@@ -405,3 +407,21 @@ def every_turn(examples: Sequence[Example]) -> list[Example]:
                 found.append(replace(example, id=name, prompt=before, answer=said, response=said))
         found.append(example)
     return found
+
+
+def without_tools(turn: Message) -> str:
+    """Return a turn's text, without the list of tools that ends a system turn."""
+    text = turn["content"].partition(TOOLS)[0] if turn["role"] == "system" else turn["content"]
+    return text.strip()
+
+
+def replace_text(turn: Message, text: str) -> Message:
+    """Return the turn with `text` in place of what `without_tools` gives."""
+    return turn | {"content": turn["content"].replace(without_tools(turn), text, 1)}
+
+
+def has_words(text: str) -> bool:
+    """Whether there is anything to reword or translate beside calls, JSON, marked code and numbers."""
+    if isinstance(parsed(text), dict | list):
+        return False
+    return any(map(str.isalpha, CODE.sub("", CALL.sub("", text))))

@@ -22,7 +22,7 @@ class Fate:
     of: int
     """Train rows of the trunk."""
     refined: int = 0
-    """Output with a response that differs from the reference."""
+    """Output with a response that differs from the reference, or with new earlier turns."""
     unchanged: int = 0
     """Output with the reference as response, though no step fell back."""
     fell_back: int = 0
@@ -102,6 +102,10 @@ def fate(store: Store, step: Row) -> Fate:
     for name, n in _copies(store, step["fingerprint"], found):
         mixed[name] += n
         mixed[""] -= n
+    if joins := [each for each in found.chain if (store.step(each) or {}).get("op") == "join_turns"]:
+        earlier_alone = store.query(_NEW_EARLIER_TURNS, [joins, step["fingerprint"], found.trunk])[0]["n"]
+        counts["unchanged"] -= earlier_alone
+        counts["refined"] += earlier_alone
     counts["held_out"] += _held_before(store, step["fingerprint"], found)
     of = store.scan(_TRAIN, [found.trunk])[0]["n"]
     own = {word: counts[word] for word in ("refined", "unchanged", "fell_back", "held_out")}
@@ -214,6 +218,12 @@ _AUTHORS = """
     FROM outcomes first JOIN outcomes last USING (example_id)
     WHERE first.step = $1 AND last.step = $2 AND last.split = 'train' GROUP BY ALL
 """
+_NEW_EARLIER_TURNS = """
+    SELECT count(*) AS n FROM outcomes WHERE step = $2 AND split = 'train' AND as_given AND NOT fell_back
+    AND example_id IN (SELECT example_id FROM outcomes WHERE list_contains($1::VARCHAR[], step) AND action = 'changed')
+    AND example_id IN (SELECT example_id FROM outcomes WHERE step = $3)
+"""
+"""Dialogues whose last answer stayed, while an earlier turn is new."""
 _MAKES = "SELECT 1 AS one FROM outcomes WHERE list_contains(?::VARCHAR[], step) AND action = 'created' LIMIT 1"
 _TRAIN = "SELECT count(*) AS n FROM outcomes WHERE step = ? AND split = 'train'"
 _MOVES = "SELECT 1 AS one FROM outcomes WHERE list_contains(?::VARCHAR[], step) AND split <> 'train' LIMIT 1"

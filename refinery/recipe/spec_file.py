@@ -17,6 +17,7 @@ from refinery.spec.yaml import parse, read_text
 
 WRITTEN_BY = "# Written by: "
 WRITTEN_FOR = "# Digest of the rows that its settings were chosen for: "
+_PURPOSE = re.compile(r" --(?:purpose .*|last-answer|whole-row)$")
 
 
 def format_command(*words: str, **options: Any) -> str:
@@ -48,9 +49,9 @@ def is_written(path: Path, command: str, cure: str) -> bool:
 
 
 def has_other_purpose(path: Path, command: str) -> bool:
-    """Whether the spec was written by a command that differs in its last option alone, --purpose."""
+    """Whether the spec was written by a command that differs in its last options alone: --purpose and its texts."""
     earlier = (_read_header(path, WRITTEN_BY) if path.is_file() else None) or command
-    return earlier != command and earlier.partition(" --purpose ")[0] == command.partition(" --purpose ")[0]
+    return earlier != command and _PURPOSE.sub("", earlier) == _PURPOSE.sub("", command)
 
 
 def set_aside(path: Path) -> Path:

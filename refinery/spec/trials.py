@@ -10,7 +10,7 @@ from refinery.spec import catalog
 from refinery.spec.auto.survey import Survey
 from refinery.spec.raw_rows import FILTERS
 from refinery.spec.sections import StepSpec
-from refinery.spec.spec import Spec
+from refinery.spec.spec import Spec, list_steps_behind
 from refinery.spec.yaml import KeyPath
 
 TRIED_OPS = (*FILTERS, "grounding_filter", "faithfulness_filter", "revert_edits", "restore_sentences")
@@ -28,9 +28,11 @@ class TrialFilter(BaseModel):
 
 def choose_trial(spec: Spec, name: str, rows: Survey) -> dict[str, Any] | None:
     """Before training even a small file gets one: a writer that fails then leaves the answers, and the run goes on."""
-    if _list_following_filters(spec, name) and (spec.train or rows.count > MAX_UNTRIED_ROWS):
-        return {}
-    return None
+    if not _list_following_filters(spec, name):
+        return None
+    is_split = any(step.op == "split_turns" for step in list_steps_behind(spec, name))
+    count = rows.scan.answers if is_split else rows.count
+    return {} if spec.train or count > MAX_UNTRIED_ROWS else None
 
 
 def link_trials(spec: Spec) -> Iterator[tuple[KeyPath, str]]:

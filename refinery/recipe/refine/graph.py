@@ -2,7 +2,7 @@
 that the purpose and the writer call for: the operations' defaults do the rest."""
 
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 
 from refinery.lab import PROMPTS
 from refinery.ops._auto import are_calculations
@@ -18,8 +18,12 @@ from refinery.recipe.refine.purposes import (
 )
 from refinery.recipe.rows import Rows
 from refinery.recipe.sections import JudgeOptions
+from refinery.records import SOURCE
 
 FIRST_STEP, LAST_STEP = "rewritten", "faithful"
+TURNS_STEP = "turns"
+RowTexts = Literal["last", "answers", "all"]
+"""Those of a row that are rewritten."""
 SOLUTIONS = {"gpu": 4, "server": 2}
 """Samples in each stage of solving. A CPU writes one."""
 
@@ -100,6 +104,18 @@ def outline_rewording(
     faithful = "Nothing is contradicted, and no fact added or dropped unless `allow` says so."
     steps[LAST_STEP] = {"op": "faithfulness_filter", **check}, faithful
     return _chain(steps, data)
+
+
+def outline_splitting(texts: RowTexts) -> Block:
+    """The step before the first, whose name is TURNS_STEP."""
+    step = {"op": "split_turns", "from": SOURCE}
+    if texts == "all":
+        return Block({TURNS_STEP: Entry(step | {"texts": texts}, "a row for each text, questions too")})
+    return Block({TURNS_STEP: Entry(step, "a row for each answer of a dialogue")})
+
+
+def outline_joining(last_step: str) -> Block:
+    return Block(joined=Entry({"op": "join_turns", "from": last_step}, "each text goes back to its turn"))
 
 
 def _chain(steps: Steps, data: str) -> Block:

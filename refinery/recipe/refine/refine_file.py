@@ -4,13 +4,13 @@ import heapq
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from refinery.checks.faithfulness import Doubt
 from refinery.data.content import unchanged
-from refinery.data.formats.write_back import check_writable, write_back
+from refinery.data.formats.write_back import NewTurns, check_writable, write_back
 from refinery.data.sources import train_files
 from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
@@ -23,10 +23,11 @@ from refinery.recipe.model_options import ModelOptions, assign_keys
 from refinery.recipe.options import RowOptions
 from refinery.recipe.refine import documents
 from refinery.recipe.refine.documents import QuestionsFile
+from refinery.recipe.refine.graph import RowTexts
 from refinery.recipe.refine.spec import write_refining_spec
 from refinery.recipe.refine.target import choose_target
 from refinery.recipe.sections import JudgeOptions
-from refinery.records import SOURCE, Outcome
+from refinery.records import SOURCE, Message, Outcome
 from refinery.spec.spec import Spec, describe_unchecked, unread_steps
 from refinery.store import history
 from refinery.store.outcomes import EARLIER, batches
@@ -96,6 +97,8 @@ def refine_file(
     progress: Progress | None = None,
     purpose: str | None = None,
     dry_run: bool = False,
+    last_answer: bool = False,
+    whole_row: bool = False,
     **options: Any,
 ) -> RefinedFile | QuestionsFile | PlannedFile:
     """Have `model` reword the answers of a file, and write the file again with the rewrites that pass the checks. The
@@ -107,6 +110,8 @@ def refine_file(
     reference. `judge`, `judge_url`: a model that checks every rewrite. `overrides`: as `--set`. `purpose`: closer,
     mend, shorten, translate:LANGUAGE or an instruction. `dry_run`: stop at the forecast, before anything is sent.
     `whole`: a workbook, a JSON object or a folder comes back as such, and not as CSV, a bare array or one file.
+    `last_answer`: of a dialogue only that one is rewritten. `whole_row`: a translation has the questions and the system
+    prompt too.
     `options`: answers, prompt_column, answer_column, prompt and answer, as in `refinery.init`.
     Raises UserError for a file that cannot be refined or written, before anything is paid for.
     """
@@ -115,12 +120,24 @@ def refine_file(
     writer, grader = assign_keys(ModelOptions(model, model_url), JudgeOptions(judge, judge_url), "model")
     if documents.are_documents(rows, RowOptions(**options)):
         given = {"purpose": purpose, "fuse": fuse, "whole": whole, **options}
+        given |= {"last-answer": last_answer, "whole-row": whole_row}
         if unused := [name for name, value in given.items() if value and value != "documents"]:
             raise UserError(f"{rows}: --{unused[0]} goes with rows, and these are documents to ask about; leave it out")
         return _ask_questions(rows, writer, grader, to, overrides, progress, dry_run=dry_run)
+    if last_answer and whole_row:
+        raise UserError("--last-answer rewrites one text of a row, and --whole-row all of them; leave one out")
+    texts: RowTexts = "all" if whole_row else "last" if last_answer else "answers"
     target, whole = choose_target(rows, to, whole=whole)
     spec = write_refining_spec(
-        rows, writer, grader, RowOptions(**options), overrides, fuse=fuse, log=progress.note, purpose=purpose
+        rows,
+        writer,
+        grader,
+        RowOptions(**options),
+        overrides,
+        fuse=fuse,
+        log=progress.note,
+        purpose=purpose,
+        texts=texts,
     )
     assert spec.source is not None
     check_writable(spec.source)
@@ -136,7 +153,8 @@ def refine_file(
         store = run(spec, ["refine"], progress)
     point = choose_point(read_points(store, spec, ""))
     last = StepVersion("", store, point.steps, find_last_step([point]))
-    answers = _list_answers(store, history.named(point.steps, SOURCE), last.step)
+    joining = next((step for step in last.lineage if step["op"] == "join_turns"), None)
+    answers = _list_new_texts(store, history.named(point.steps, SOURCE), last.step, joining)
     written = write_back(spec.source, answers, target, whole=whole)
     reasons, passing = _count_reasons(store, last.lineage)
     wants_new_words = any(getattr(step.params, "mere_copies", False) for step in spec.graph.values())
@@ -146,7 +164,11 @@ def refine_file(
         "rewrites were checked by rules alone; --judge names a model that reads them": passing,
     }
     said = [f"{count:,} {note}" for note, count in notes.items() if count] + written.notes
-    return RefinedFile(target, spec, fate(store, last.step), reasons, _choose_rows(store, last.lineage), said)
+    counts = fate(store, last.step)
+    counts = replace(counts, refined=counts.refined - written.unplaced, fell_back=counts.fell_back + written.unplaced)
+    if joining:
+        said[:0] = _describe_joining(store, joining)
+    return RefinedFile(target, spec, counts, reasons, _choose_rows(store, last.lineage), said)
 
 
 def _ask_questions(
@@ -181,16 +203,38 @@ def _warn_of_unseen_answers(spec: Spec) -> Iterator[str]:
             yield f"warning: the prompt of {name} has no {{{{ answer }}}}, so the writer may not see the answers"
 
 
-def _list_answers(store: Store, source: Row, step: Row) -> Iterator[str | None]:
-    """Yield the new answer of each of the source's rows, or None."""
+def _list_new_texts(store: Store, source: Row, step: Row, joining: Row | None) -> Iterator[str | NewTurns | None]:
+    """Yield what is new in each of the source's rows, or None. `joining`: the step `join_turns`, if there is one."""
     for batch in batches(store.stream(source["fingerprint"])):
         ids = [outcome.example_id for _, outcome in batch]
         is_new = "step = ? AND (NOT as_given OR action = 'changed')"  # a query's cut reaches the reference too
         found = store.picked("outcomes", "example_id", ids, is_new, step["fingerprint"])
         responses = {row["example_id"]: row["response"] for row in found}
+        prompts = _read_prompts(store, step, ids) if joining else {}
         for _, outcome in batch:
-            response = responses.get(outcome.example_id)
-            yield None if outcome.example and response == outcome.example.answer else response
+            row, response = outcome.example, responses.get(outcome.example_id)
+            pairs = zip(row.prompt, prompts.get(row.id, ()), strict=False) if row else ()
+            turns = {index: new for index, (old, new) in enumerate(pairs) if new != old}
+            if row and joining and turns:
+                yield NewTurns(turns, response or row.answer, joining["params"]["all_or_none"])
+            else:
+                yield None if row and response == row.answer else response
+
+
+def _read_prompts(store: Store, step: Row, ids: list[str]) -> dict[str, list[Message]]:
+    found = store.picked("outcomes", "example_id", ids, "step = ? AND body IS NOT NULL", step["fingerprint"])
+    bodies = store.picked("examples", "body", [row["body"] for row in found], "true")
+    prompts = {row["body"]: row["prompt"] for row in bodies}
+    return {row["example_id"]: prompts[row["body"]] for row in found}
+
+
+def _describe_joining(store: Store, joining: Row) -> list[str]:
+    texts = passed = 0
+    for _, outcome in store.stream(joining["fingerprint"]):
+        texts += outcome.scores.get("texts", 0)
+        passed += outcome.scores.get("passed", 0)
+    line = f"in the rows with several texts, {passed:,} of {texts:,} passed the checks; the reasons count single texts"
+    return [line] if passed < texts else []
 
 
 def _count_reasons(store: Store, steps: Sequence[Row]) -> tuple[dict[str, int], int]:
@@ -198,7 +242,7 @@ def _count_reasons(store: Store, steps: Sequence[Row]) -> tuple[dict[str, int], 
     reasons, rules_only = Counter[str](), 0
     for step in history.funnel(store, steps):
         for part in step.reasons:
-            is_rejected = part["action"] in ("fell_back", "dropped") and part["reason"] != EARLIER
+            is_rejected = part["action"] in ("fell_back", "dropped") and part["reason"] not in (EARLIER, "joined")
             if is_rejected or part["reason"] == "picked_reference":
                 reasons[part["reason"]] += part["rows"]
             rules_only += part["rows"] * (part["reason"] == "rules_only")
@@ -224,8 +268,8 @@ def _choose_rows(store: Store, steps: Sequence[Row]) -> list[RowToRead]:
     passed = (each for each in list_outcomes() if each.example and _read_support(each))
     chosen: dict[str, RowToRead] = {}
     for outcome in heapq.nsmallest(CANDIDATES, passed, key=lambda each: _read_support(each) or (1.0, "")):
-        last = history.way(store, steps, outcome.example_id)[-1]
-        if outcome.example and last.response == outcome.example.response != last.reference:
+        last = _find_delivery(store, steps, outcome.example_id)
+        if outcome.example and last and last.response == outcome.example.response != last.reference:
             texts = last.question or "", last.reference or "", last.response or ""
             chosen.setdefault(last.id, RowToRead(last.id, (_read_support(outcome) or (1.0, ""))[1], *texts, True))
         if len(chosen) == DELIVERED:
@@ -240,6 +284,15 @@ def _choose_rows(store: Store, steps: Sequence[Row]) -> list[RowToRead]:
         texts = shown.question or "", shown.reference or "", shown.before or ""
         chosen[shown.id] = RowToRead(shown.id, str(Doubt(**outcome.scores["doubts"][0])), *texts, False)
     return list(chosen.values())
+
+
+def _find_delivery(store: Store, steps: Sequence[Row], row_id: str) -> history.Shown | None:
+    """Return a row at its last step. An earlier turn ends before `join_turns`, and counts if its dialogue takes it."""
+    way = history.way(store, steps, row_id)
+    if way[-1].reason != "joined":
+        return way[-1]
+    dialogue = history.way(store, steps, way[-2].parents[0])[-1]
+    return None if dialogue.action in ("fell_back", "dropped") else way[-2]
 
 
 def _read_support(outcome: Outcome) -> tuple[float, str] | None:

@@ -17,6 +17,7 @@ from refinery.errors import UserError
 from refinery.lab import PROMPTS
 from refinery.models.local.devices import find_machine, format_bytes, using_device
 from refinery.models.weights import no_weights
+from refinery.ops._rewrite_presets import ABOUT_AN_ANSWER, ABOUT_ANY_TURN
 from refinery.recipe import sections
 from refinery.recipe.aims import solving
 from refinery.recipe.describe import describe_example
@@ -28,13 +29,18 @@ from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.refine.graph import (
     FIRST_STEP,
     LAST_STEP,
+    TURNS_STEP,
+    RowTexts,
     Writer,
     asks_for_solutions,
     outline_check,
+    outline_joining,
     outline_rewording,
     outline_solving,
+    outline_splitting,
 )
 from refinery.recipe.refine.purposes import (
+    SAME,
     RewritePurpose,
     choose_purpose,
     describe_purpose,
@@ -56,6 +62,7 @@ from refinery.recipe.spec_file import (
     set_aside,
     write_spec,
 )
+from refinery.records import SOURCE, Example
 from refinery.spec.auto.training import round_up
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
@@ -90,13 +97,15 @@ def write_refining_spec(
     fuse: bool,
     log: Callable[[str], None],
     purpose: str | None = None,
+    texts: RowTexts = "answers",
 ) -> Spec:
     """Write the spec, or load the one that the same command wrote."""
     model, target = writer.model or "", name_spec(path)
     writer.check_url("model")
     judge.check_url("judge")
     given = {"model_url": writer.url, **asdict(options), "judge": judge.model, "judge_url": judge.url}
-    command = format_command("refine", path, model=model, **given, fuse=fuse or None, purpose=purpose)
+    scope = {"last_answer": texts == "last" or None, "whole_row": texts == "all" or None}
+    command = format_command("refine", path, model=model, **given, fuse=fuse or None, purpose=purpose, **scope)
     is_new_purpose = has_other_purpose(target, command)
     if not is_new_purpose and is_written(target, command, "move it away"):
         return load_written(target, overrides, log)
@@ -107,12 +116,14 @@ def write_refining_spec(
     chosen = choose_purpose(purpose, are_english=rows.is_english)
     if fuse and not chosen.lowers_loss:
         raise UserError("--fuse merges each rewrite with its reference, which undoes this --purpose; leave one out")
+    if texts == "all":
+        chosen = _for_whole_rows(chosen)
+    is_split = texts == "all" or (texts == "answers" and rows.has_turns)
     writer = writer.find_at_server("model")
     judge = find_judge(judge, writer)
     if chosen.instruction and not (judge.model or writer.url or _read_key(overrides, LAST_STEP, "unchecked")):
         cure = f"name one with --judge, or accept unchecked texts with --set graph.{LAST_STEP}.unchecked=pass"
         raise UserError(f"--purpose: only a judge can tell whether the instruction was followed; {cure}")
-    turns = ["Of a dialogue, only the last answer is reworded."] * rows.has_turns
     solves = asks_for_solutions(rows, chosen) and not (fuse or _read_preset(overrides))
     plan = [describe_purpose(chosen), describe_checks(chosen, judge, writer)]
     if solves:
@@ -121,21 +132,27 @@ def write_refining_spec(
         describe_example(rows),
         *rows.columns.notes,
         *plan,
-        *turns,
+        *_describe_texts(rows, chosen, texts),
         *solving.describe_notes(rows, str(target)),
     ]:
         log(line)
+    longest = max(len(text) for row in rows.scan.longest for text in _list_texts(row, texts))
     if writer.url:
         local, models = None, Block(models=merge_blocks(writer.outline_entry("self"), judge.outline_entry("judge")))
     else:
-        local = fit_writer(model, rows, overrides, target, log, may_search=chosen.lowers_loss and not solves)
+        may_search = chosen.lowers_loss and not solves
+        least_tokens = round_up(longest / 3, 32) if texts == "all" else 0  # the usual limit is the answers'
+        local = fit_writer(model, rows, overrides, target, log, may_search=may_search, least_tokens=least_tokens)
         models = merge_blocks(sections.outline_models(model, local.settings, judge), local.premises)
-    drafting = describe_writer(rows, chosen, local)
+    drafting = describe_writer(rows, chosen, local, longest)
+    graph, data = (outline_splitting(texts), TURNS_STEP) if is_split else (Block(), SOURCE)
     if solves:
-        graph = outline_solving(judge, drafting, "source")
+        graph |= outline_solving(judge, drafting, data)
     else:
-        graph = outline_rewording(rows, chosen, judge, drafting, "source", is_trained_on=False)
+        graph |= outline_rewording(rows, chosen, judge, drafting, data, is_trained_on=False)
         graph |= _outline_fusion(chosen, judge, drafting, fuse=fuse)
+    if is_split:
+        graph |= outline_joining(list(graph)[-1])
     graph |= solving.outline_stripping(rows, list(graph)[-1])
     steps = Block(graph=graph, limits=Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer"))
     if is_new_purpose:
@@ -144,6 +161,32 @@ def write_refining_spec(
     write_spec(target, command, merge_blocks(Block(name=target.stem), models, _outline_source(rows), steps), path)
     log(f"wrote {target}")
     return load_spec(target, overrides)
+
+
+def _for_whole_rows(purpose: RewritePurpose) -> RewritePurpose:
+    if purpose.language == SAME or not purpose.prompt:
+        raise UserError("--whole-row translates the questions too; add --purpose translate:LANGUAGE, or leave it out")
+    return replace(purpose, prompt=purpose.prompt.replace(ABOUT_AN_ANSWER, ABOUT_ANY_TURN))
+
+
+def _describe_texts(rows: Rows, purpose: RewritePurpose, texts: RowTexts) -> list[str]:
+    if texts == "all":
+        return ["So are the questions and the system prompt. A row of which one text fails stays as it is."]
+    lines = []
+    if rows.has_turns and texts == "last":
+        lines.append("Of a dialogue, only the last answer is rewritten.")
+    elif rows.has_turns:
+        lines.append(
+            f"All {rows.scan.answers:,} answers of the dialogues are rewritten (--last-answer: only the last)."
+        )
+    if purpose.language != SAME:
+        lines.append("The questions are not translated (--whole-row: they are, and the system prompt).")
+    return lines
+
+
+def _list_texts(row: Example, texts: RowTexts) -> list[str]:
+    roles = {"last": (), "answers": ("assistant",), "all": ("assistant", "user", "system")}[texts]
+    return [row.answer, *(turn["content"] for turn in row.prompt if turn["role"] in roles)]
 
 
 def find_judge(judge: JudgeOptions, writer: ModelOptions) -> JudgeOptions:
@@ -210,10 +253,9 @@ def _outline_source(rows: Rows) -> Block:
     return Block(source=Block(source, split=Entry({"train": 1.0}, "every row is refined")))
 
 
-def describe_writer(rows: Rows, purpose: RewritePurpose, local: LocalWriter | None) -> Writer:
-    """`local`: None for a server."""
+def describe_writer(rows: Rows, purpose: RewritePurpose, local: LocalWriter | None, longest: int) -> Writer:
+    """`local`: None for a server. `longest`: characters of the longest text to rewrite."""
     if local is None:
-        longest = max(len(row.answer) for row in rows.scan.longest)
         return Writer(
             tier="server", is_served=True, samples=2, max_tokens=max(1024, min(4096, round_up(longest / 2, 256)))
         )

@@ -39,9 +39,11 @@ def _choose_for_step(spec: Spec, name: str, rows: Survey) -> dict[str, Any]:
     step = spec.graph[name]
     assert isinstance(step.params, OpParams)
     chosen = step.params.choose_auto(rows)
+    writers = [each.params for each in list_steps_behind(spec, name) if each.op == "rewrite"]
     if step.op == "rewrite" and "trial" in step.params.list_open_keys():
         chosen["trial"] = choose_trial(spec, name, rows)
-    presets = [getattr(each.params, "preset", None) for each in list_steps_behind(spec, name) if each.op == "rewrite"]
-    if step.op == "faithfulness_filter" and "worked" in presets:
+    if step.op == "join_turns":
+        chosen["all_or_none"] = not all(getattr(each, "keep_language", True) for each in writers)
+    if step.op == "faithfulness_filter" and any(getattr(each, "preset", None) == "worked" for each in writers):
         chosen["guided"] = True
     return chosen

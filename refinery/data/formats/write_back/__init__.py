@@ -39,6 +39,7 @@ from refinery.data.content import Content, look, open_zstd, unchanged
 from refinery.data.formats.write_back import delimited, json_files, texts, workbook
 from refinery.data.formats.write_back.editor import APART as APART
 from refinery.data.formats.write_back.editor import Editor, refuse_tokens
+from refinery.data.formats.write_back.editor import NewTurns as NewTurns
 from refinery.data.formats.write_back.editor import replace_answer as replace_answer
 from refinery.data.formats.write_back.json_text import format_json, patch_json
 from refinery.data.formats.write_back.splicing import save_text
@@ -72,6 +73,8 @@ class Written:
     """Rows of the source that cannot be parsed."""
     notes: list[str] = field(default_factory=list)
     """All that differs from the source besides its answers, and the copies of these that do not."""
+    unplaced: int = 0
+    """Rows that stay as they were, since one of their new texts has no place."""
 
 
 # ---- the file's name
@@ -119,8 +122,10 @@ def check_writable(source: SourceSpec) -> None:
         refuse_tokens(raw)
 
 
-def write_back(source: SourceSpec, answers: Iterable[str | None], to: Path, *, whole: bool = False) -> Written:
-    """`answers`: for each row in turn its new answer, or None to keep it. `whole`: a workbook, a JSON object or a
+def write_back(
+    source: SourceSpec, answers: Iterable[str | NewTurns | None], to: Path, *, whole: bool = False
+) -> Written:
+    """`answers`: for each row in turn its new texts, or None to keep it. `whole`: a workbook, a JSON object or a
     folder comes back as such. Replaces `to` once all is written, compressed if its name says so. Raises UserError if
     that fails."""
     path, sources, editor = Path(source.path or "").expanduser(), train_files(source)[0], Editor(source, answers)
@@ -142,9 +147,8 @@ def write_back(source: SourceSpec, answers: Iterable[str | None], to: Path, *, w
             "are left out unless they are JSON" if converted else "stay as they were",
         )
     notes += [f"the rows of {source.validation_path} are not in {to}"] * bool(source.validation_path)
-    return Written(
-        editor.rows, editor.apart, editor.unreadable, [*_describe_edits(editor, fate), *dict.fromkeys(notes)]
-    )
+    notes = [*_describe_edits(editor, fate), *dict.fromkeys(notes)]
+    return Written(editor.rows, editor.apart, editor.unreadable, notes, editor.unplaced_rows)
 
 
 def _write_file(content: Content, editor: Editor, to: Path, *, whole: bool) -> list[str]:
@@ -212,10 +216,17 @@ def _format_lines(raws: Iterable[Raw], editor: Editor) -> Iterator[str]:
 
 def _describe_edits(editor: Editor, fate: str) -> list[str]:
     """`fate`: of the rows that cannot be read."""
+    no_place = "is put together from several parts of its row"
     counts = {
         f"new answers are in the column {APART}, since the old ones are not one cell's own text": editor.apart,
         f"rows cannot be read (the first at {editor.first_unreadable}), and {fate}": editor.unreadable,
+        f"translated rows stay as they were, since a text {no_place}, or was not read": editor.unplaced_rows,
+        f"earlier answers stay as they were, since each {no_place}": editor.unplaced_turns,
     }
+    for name, rows in editor.renewed_turns.items():
+        counts[f"rows had a copy of an earlier turn in the column {name}, which is renewed too"] = rows
+    for name, rows in editor.stale_turns.items():
+        counts[f"refined rows still have an old turn in the column {name}"] = rows
     for name, rows in editor.renewed.items():
         counts[f"rows had a copy of the answer in the column {name}, which is renewed too"] = rows
     for name, rows in editor.stale.items():
