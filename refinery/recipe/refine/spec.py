@@ -171,7 +171,7 @@ def _for_whole_rows(purpose: RewritePurpose) -> RewritePurpose:
 
 def _describe_texts(rows: Rows, purpose: RewritePurpose, texts: RowTexts) -> list[str]:
     if texts == "all":
-        return ["So are the questions and the system prompt. A row of which one text fails stays as it is."]
+        return ["The questions and the system prompt are translated too. If one text of a row fails, the row stays."]
     lines = []
     if rows.has_turns and texts == "last":
         lines.append("Of a dialogue, only the last answer is rewritten.")
