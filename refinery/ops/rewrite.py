@@ -7,8 +7,8 @@ The reference keeps them correct, which the model alone might not be. Lexical le
 are refused by a list of phrases, following the acceptance rules of self-distillation (Yang et al., 2024).
 Unless `banned` replaces that list, a text that speaks to the reference in other words ("I agree") is refused too. So
 is a refusal, unless the reference is one. Whether the facts stayed is for a later step: faithfulness_filter, or fuse.
-Without one, the texts are neither trained on nor exported, unless a paper's preset wrote them or the spec has
-`allow_unchecked: true`.
+Without one, the texts are not trained on, nor written to `output`, unless a paper's preset wrote them or the spec has
+`allow_unchecked: true`. An export that names the step writes them.
 
 `preset` selects a prompting method. It sets the prompt, the banned phrases, and the paper's system prompt,
 prefill and temperature; a key that is set explicitly overrides it. All wording is ours. The papers' presets rewrite

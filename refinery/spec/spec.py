@@ -102,7 +102,8 @@ class Spec(Section):
     graph: dict[Name, StepSpec] = Field(default_factory=dict)
     """The steps that refine the rows, by name."""
     allow_unchecked: bool = False
-    """Train on and export the texts of a `rewrite` although no step checks them. A paper's preset needs no check."""
+    """Train on the texts of a `rewrite`, and write them to `output` or a refined file, although no step checks them. A
+    paper's preset needs no check."""
     train: TrainSpec | None = None
     """What is trained, and on which rows. Without it, nothing is."""
     checkpoints: dict[Name, list[str]] = Field(default_factory=dict)
@@ -310,9 +311,9 @@ def describe_unchecked(spec: Spec, name: str, use: str) -> str | None:
 
 
 def list_unchecked_uses(spec: Spec) -> Iterator[tuple[tuple[str, ...], str]]:
-    """Yield the place and the message for each part of the spec that delivers rewrites which nothing has checked."""
+    """Yield the place and the message for each part of the spec that delivers rewrites which nothing has checked.
+    An export names its step, and so is the user's choice."""
     uses: list[tuple[tuple[str, ...], str, str]] = []
-    uses += [(("graph", name), name, "exported") for name, step in spec.graph.items() if step.op == "export"]
     if spec.output:
         uses += [(("output",), name, "exported") for name in unread_steps(spec)]
     if spec.train:

@@ -31,7 +31,6 @@ ANSWERS = [" ".join(f"stop{k}" for k in range(n)) for n in range(1, 13)]
 SPEC = """
 models: {self: {backend: openai, model: writer, base_url: "URL"}}
 source: {path: rows.jsonl, split: {train: 1.0}}
-allow_unchecked: true
 graph:
   rewritten: {op: rewrite, from: source, prompt: "It calls at {{ answer }}"}
   close: {op: length_filter, from: rewritten, max: 9}

@@ -1,6 +1,5 @@
 """A spec with the fewest keys is as safe as a written one."""
 
-import json
 from pathlib import Path
 
 import pytest
@@ -84,7 +83,6 @@ def test_the_agent_judges_only_where_there_is_reasoning(keys, rows, judge):
     "text",
     [
         DRAFTS + SFT,
-        DRAFTS + "  out: {op: export, from: drafts, to: out.jsonl}\n",
         DRAFTS + "  near: {op: length_filter, from: drafts, max_ratio: 2}\noutput: out\n",
         CHECKED + "train: {methods: {sft: {method: sft, data: drafts}}}\n",
         CHECKED + "  both: {op: mix, from: [right, drafts]}\n" + SFT,
@@ -93,15 +91,7 @@ def test_the_agent_judges_only_where_there_is_reasoning(keys, rows, judge):
 def test_unchecked_rewrites_are_refused_before_any_request(text):
     with pytest.raises(UserError, match=r"rewrites of drafts .* unchecked.*faithfulness_filter.*allow_unchecked"):
         refinery.run(load(text))
-    assert not Path("out.jsonl").exists()
+    assert not Path("out").exists()
     assert call("validate", "spec.yaml").code == 2
     for choice in ("allow_unchecked=true", "graph.drafts.preset=raft"):
         assert call("validate", "spec.yaml", "--set", choice).code == 0
-
-
-def test_the_command_export_wants_a_check_or_a_choice():
-    refinery.run(load(DRAFTS.replace("source}", "source, max_tokens: 24}") + "limits: {failed: 1}", SUMS[:3]))
-    command = ("export", "spec.yaml", "drafts", "--to", "out.jsonl")
-    assert call(*command).code == 2 and not Path("out.jsonl").exists()
-    assert call(*command, "--set", "allow_unchecked=true").code == 0
-    assert len([json.loads(line) for line in Path("out.jsonl").read_text().splitlines()]) == 3

@@ -12,7 +12,7 @@ from refinery.graph.points import PointSteps, choose_point, read_points
 from refinery.graph.steps import has_params
 from refinery.ops.pairs import noting, pairs_of
 from refinery.pipeline.stored_spec import resolve_run
-from refinery.spec.spec import Spec, describe_unchecked, unread_steps
+from refinery.spec.spec import Spec
 from refinery.store.store import Row, Store
 
 
@@ -54,9 +54,6 @@ def export(
     points = read_points(store, spec, point)
     chosen = choose_point(points, step)
     row = _step(store, chosen, step)
-    if chosen.spec and step in unread_steps(chosen.spec):  # drafts before their check may be looked at
-        if message := describe_unchecked(chosen.spec, step, "exported"):
-            raise UserError(f"export: {message}")
     called = {each["fingerprint"]: each["name"] for each in chosen.steps}
     info = exporting.about(store, row["fingerprint"], {**called, row["fingerprint"]: step})
     left_out: dict[str, str] = {}
