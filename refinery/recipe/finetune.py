@@ -278,7 +278,7 @@ def outline_spec(
         sections.outline_models(model, settings, judge),
         Block(models=writer.outline_entry("writer")),
         sections.outline_source(rows),
-        sections.outline_defaults(settings),
+        sections.outline_defaults(rows, settings),
         sections.outline_evaluation(rows, settings, judge),
     )
     tested = [task.name for task in earlier if task.tested]

@@ -110,9 +110,11 @@ def outline_source(rows: Rows) -> Block:
     return Block(source=source)
 
 
-def outline_defaults(settings: Settings) -> Block:
+def outline_defaults(rows: Rows | None, settings: Settings) -> Block:
     """What all methods need on this machine."""
     defaults = Block()
+    if rows and rows.has_turns:  # auto gives the same, but a reader of the spec should see the choice
+        defaults["turns"] = Entry("all", "every answer of a dialogue is learnt; last learns the last alone")
     if settings.inference.dtype == "float16":
         defaults["dtype"] = Entry("float16", "this card has no bfloat16, and is far slower in float32")
     elif settings.inference.dtype == "bfloat16":  # on a CPU that is told to; a rewriter takes it from here

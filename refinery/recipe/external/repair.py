@@ -138,7 +138,7 @@ def _outline_repair(tuned: str, rows: Rows | None, judge: JudgeOptions, settings
     return merge_blocks(
         Block(checkpoints=Entry({"tuned": [tuned]}, "the damaged weights, for comparison"), train=Block(gate=False)),
         _outline_domain(rows, settings) if rows else Block(),
-        sections.outline_defaults(settings),
+        sections.outline_defaults(rows, settings),
         Block(train=Block(defaults=Block(init=tuned))),
         _outline_tests(rows, settings, judge),
         cure.outline_repair(settings, "tuned_answers" if rows else None, checked_rows),
