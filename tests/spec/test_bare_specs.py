@@ -91,7 +91,7 @@ def test_the_agent_judges_only_where_there_is_reasoning(keys, rows, judge):
 def test_unchecked_rewrites_are_refused_before_any_request(text):
     with pytest.raises(UserError, match=r"rewrites of drafts .* unchecked.*faithfulness_filter.*allow_unchecked"):
         refinery.run(load(text))
-    assert not Path("out").exists()
+    assert not list(Path().rglob("*.parquet"))
     assert call("validate", "spec.yaml").code == 2
     for choice in ("allow_unchecked=true", "graph.drafts.preset=raft"):
         assert call("validate", "spec.yaml", "--set", choice).code == 0
