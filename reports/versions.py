@@ -172,6 +172,8 @@ def read_row_versions(old: StepVersion, new: StepVersion, row_id: str) -> RowVer
 
 
 def _result(path: list[history.Shown]) -> RowResult:
+    if path[-1].reason == "joined":  # an earlier turn, which has gone back into its dialogue
+        path = path[:-1]
     last = path[-1]
     rejecting = next((each for each in reversed(path) if each.is_rejected), None)
     if rejecting is None or last.action not in ("fell_back", "dropped"):

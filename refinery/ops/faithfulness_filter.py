@@ -71,7 +71,8 @@ class Params(Faithfulness, RowParams):
     results if the rows are calculations, unless the step has an `instruction` or is a `translation`."""
     guided: bool = auto(False)
     """The solutions were written with the reference in view, so a right result proves nothing. A judge must find each
-    step sound, and its trial is on solutions. auto: true after a `rewrite` with the preset worked."""
+    step sound, and its trial is on solutions. auto: true after a `rewrite` with the preset worked, if its prompt
+    shows the answer."""
     keep: Literal["all", "closest"] = "closest"
     """Which of a row's faithful candidates stay. closest: those that lose the fewest words, and then add the fewest;
     farther ones are read only if these fail. Use it before a choice by likelihood, which favours the text that has left

@@ -75,11 +75,7 @@ from refinery.models.replies import may_hold_reasoning
 from refinery.ops import _constrained
 from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
-from refinery.ops._rewrite_presets import BANNED as BANNED
-from refinery.ops._rewrite_presets import FAITHFUL_BANNED, FAITHFUL_IN_LAYOUT, PAPERS, PRESETS, Preset
-from refinery.ops._rewrite_presets import PARAPHRASE as PARAPHRASE
-from refinery.ops._rewrite_presets import WORKED as WORKED
-from refinery.ops._rewrite_presets import WORKED_BANNED as WORKED_BANNED
+from refinery.ops._rewrite_presets import BANNED, FAITHFUL_BANNED, FAITHFUL_IN_LAYOUT, PAPERS, PRESETS, Preset
 from refinery.ops._row import (
     WriterParams,
     conversation,
@@ -153,7 +149,10 @@ class Params(WriterParams):
             return data
         if language.may_change_language(f"{data.get('system')}\n{data.get('prompt')}"):
             data = {"keep_language": False, **data}
-        return with_preset(data, PRESETS, "constrained" if data.get("word_encoder") else "closer")
+        keys = with_preset(data, PRESETS, "constrained" if data.get("word_encoder") else "closer")
+        if keys.get("temperature") == 0 and "samples" not in data:
+            keys.pop("samples", None)  # a preset's further samples would be paid for, and be the same text
+        return keys
 
     @model_validator(mode="after")
     def _used_by_search(self) -> Params:

@@ -65,10 +65,10 @@ from refinery.checks.worked.closing import restore_form
 from refinery.checks.worked.equations import strip_calculator_notes
 from refinery.errors import RowError
 from refinery.models.replies import without_thinking
-from refinery.ops import rewrite
 from refinery.ops._auto import are_calculations, choose_result_rule, require_rule
 from refinery.ops._context import Context, settled
 from refinery.ops._judges import ModelJudge, judge_all
+from refinery.ops._rewrite_presets import BANNED, PARAPHRASE, WORKED, WORKED_BANNED
 from refinery.ops._row import (
     Fallback,
     WriterParams,
@@ -126,8 +126,8 @@ PRESETS: dict[str, dict[str, Any]] = {
         "stages": ("self", "guided"),
         "samples": 1,
         "worked": True,
-        "guided_prompt": rewrite.WORKED,
-        "banned": rewrite.WORKED_BANNED,
+        "guided_prompt": WORKED,
+        "banned": WORKED_BANNED,
         "trial": {},
     },
 }
@@ -146,9 +146,9 @@ class Params(WriterParams):
     """The prompt of the stage self."""
     guided_prompt: Template = GUIDED
     """The prompt of the stage guided."""
-    paraphrase_prompt: Template = rewrite.PARAPHRASE
+    paraphrase_prompt: Template = PARAPHRASE
     """The prompt of the stage paraphrase."""
-    banned: tuple[str, ...] = rewrite.BANNED
+    banned: tuple[str, ...] = BANNED
     """Banned phrases; not applied in the stage self, which sees no reference."""
     check: Kind = auto("exact")
     """The rule that tells a right answer. auto: the one that suits `of` in the source's rows."""

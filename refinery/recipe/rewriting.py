@@ -70,12 +70,13 @@ def decide_rewriting(
     if never and (wanted or purpose is not None):
         option = "--rewrite" if wanted else "--purpose"
         raise UserError(f"{rows.path}: {option}: these answers are not reworded, since {never}; leave it out")
+    solving = describe_solving(rows, has_writer=bool(writer.model), has_judge=bool(judge.model))
     if purpose is not None:
         chosen = choose_purpose(purpose, are_english=rows.is_english)
         tested = "Rows that are tested or validated on keep theirs; to change those too, run `refinery refine` first."
         described = f"{describe_purpose(chosen)} {describe_checks(chosen, judge, writer)}"
         if asks_for_solutions(rows, chosen):
-            described = f"{describe_solving(rows, has_writer=bool(writer.model))}."
+            described = f"{solving}."
         return Rewriting(True, True, f"{described} {tested}", chosen)
     if never:
         return Rewriting(False, False, f"The answers are not rewritten: {never}.")
@@ -85,7 +86,7 @@ def decide_rewriting(
         return Rewriting(False, True, f"The answers are not rewritten: {why}.")
     risk = f"; note that {doubt}" if doubt else " (--no-rewrite keeps them as they are)"
     if are_calculations(rows):
-        return Rewriting(True, True, f"{describe_solving(rows, has_writer=bool(writer.model))}{risk}.")
+        return Rewriting(True, True, f"{solving}{risk}.")
     does = "The model says each answer in its own words, which changes it less"
     return Rewriting(True, True, f"{'The writer rewords each answer' if writer.model else does}{risk}.")
 

@@ -124,11 +124,15 @@ def test_the_written_spec_learns_solutions_and_chooses_by_accuracy_against_the_b
     )
 
 
-def test_a_writer_rewrites_under_the_same_checks():
+@pytest.mark.parametrize("is_judged", [False, True])
+def test_a_writer_sees_the_reference_only_if_a_judge_reads_its_solutions(is_judged):
     write_rows(list(map(make_row, range(2, 14))))
     with saying(solve) as url:
-        written = refinery.init("jars.jsonl", "lab", writer="w", writer_url=url, log=lambda _: None)
+        judge = {"judge": "w", "judge_url": url} if is_judged else {}
+        written = refinery.init("jars.jsonl", "lab", writer="w", writer_url=url, log=lambda _: None, **judge)
         store = refinery.run(refinery.load_spec(written._file, ["sources.general.limit=2"]), ["refine"])
     learnt = {row.question: row.response for row in store.examples("faithful")}
-    expected = ["7 * 4 = 28.\n#### 28", make_row(5)["answer"], make_row(6)["answer"]]
-    assert [learnt[make_row(n)["question"]] for n in (4, 5, 6)] == expected
+    guided = "7 * 4 = 28.\n#### 28" if is_judged else make_row(4)["answer"]
+    expected = ["So 7 * 3 = 21.\n#### 21", guided, make_row(5)["answer"], make_row(6)["answer"]]
+    assert [learnt[make_row(n)["question"]] for n in (3, 4, 5, 6)] == expected
+    assert written.graph["faithful"].params.judge_trial == is_judged

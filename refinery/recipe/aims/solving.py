@@ -16,9 +16,10 @@ FORM_SAMPLE = 200
 """Answers that tell a file's form."""
 
 
-def describe_solving(rows: Rows, *, has_writer: bool = False) -> str:
-    order = "The model solves each problem by itself"
-    order = "The writer solves each problem with the reference in view" if has_writer else order
+def describe_solving(rows: Rows, *, has_writer: bool = False, has_judge: bool = False) -> str:
+    order = f"The {'writer' if has_writer else 'model'} solves each problem by itself"
+    if has_writer and has_judge:
+        order = "The writer solves each problem with the reference in view, and the judge reads it"
     form = find_common_form([row.answer for row in rows.sample[:: len(rows.sample) // FORM_SAMPLE + 1]])
     restored = f", and gets the file's form ({FORMS[form]})" if form else ""
     needs = f"A solution needs the right result, its working, true equations and its unit{restored}"

@@ -24,6 +24,7 @@ FIRST_STEP, LAST_STEP = "rewritten", "faithful"
 TURNS_STEP = "turns"
 RowTexts = Literal["last", "answers", "all"]
 """Those of a row that are rewritten."""
+SOLVE = "{{ question }}\n\nSolve this step by step, in its language, and write out every calculation."
 SOLUTIONS = {"gpu": 4, "server": 2}
 """Samples in each stage of solving. A CPU writes one."""
 
@@ -53,10 +54,12 @@ def asks_for_solutions(rows: Rows, purpose: RewritePurpose | None) -> bool:
 
 def outline_solving(judge: JudgeOptions, writer: Writer, data: str) -> Block:
     """The model's own right solution, else one that it wrote with the reference in view, else the reference. Another
-    model has no answers that are the learner's own, so it only rewrites. `data`: the step with the rows."""
+    model sees the reference only if a judge reads its solutions. `data`: the step with the rows."""
     first: dict[str, Any] = {"op": "self_first"}
     if writer.name != "self":
         first = {"op": "rewrite", "model": writer.name, "preset": "worked"}
+        if not judge.model:
+            first["prompt"] = SOLVE
     elif writer.tier == "lab":
         first |= {"preset": "worked", "guided_prompt": PROMPTS["rewrite"]}
     first |= {"samples": SOLUTIONS.get(writer.tier, 1), "max_tokens": writer.max_tokens}
@@ -65,8 +68,6 @@ def outline_solving(judge: JudgeOptions, writer: Writer, data: str) -> Block:
         check["judge"] = "judge"
     if judge.model and writer.name == "self":
         first["guided_judge"] = "judge"
-    elif writer.is_served and writer.name != "self":
-        check.setdefault("judge", writer.name)
     reading = "Rules cannot see a step that is wrongly reasoned; a `judge` here reads for that."
     return _chain({FIRST_STEP: (first, ""), LAST_STEP: (check, reading)}, data)
 

@@ -13,6 +13,7 @@ from refinery.spec.auto.split import resolve_splits
 from refinery.spec.auto.survey import Survey
 from refinery.spec.spec import Spec, list_steps_behind
 from refinery.spec.trials import choose_trial
+from refinery.templates import variables
 
 
 def resolve_auto(spec: Spec, recorded: AutoValues | None = None, *, is_final: bool = False) -> Resolver:
@@ -44,6 +45,10 @@ def _choose_for_step(spec: Spec, name: str, rows: Survey) -> dict[str, Any]:
         chosen["trial"] = choose_trial(spec, name, rows)
     if step.op == "join_turns":
         chosen["all_or_none"] = not all(getattr(each, "keep_language", True) for each in writers)
-    if step.op == "faithfulness_filter" and any(getattr(each, "preset", None) == "worked" for each in writers):
+    if step.op == "faithfulness_filter" and any(map(_solves_from_reference, writers)):
         chosen["guided"] = True
     return chosen
+
+
+def _solves_from_reference(rewrite: Any) -> bool:
+    return getattr(rewrite, "preset", None) == "worked" and "answer" in variables(rewrite.prompt)
