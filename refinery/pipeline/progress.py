@@ -326,7 +326,7 @@ def _usage(step: StepProgress) -> str:
 
 
 def _describe_fate(action: str, reason: str) -> str:
-    if (action, reason) == ("dropped", "expanded"):  # nothing was lost
+    if action == "dropped" and reason in ("expanded", "joined"):  # nothing was lost
         return "replaced by their questions"
     return action.replace("_", " ") + ("" if reason == "ok" else f" ({reason})")
 

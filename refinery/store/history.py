@@ -107,7 +107,11 @@ class Shown:
     @property
     def is_rejected(self) -> bool:
         """Whether this step rejected the text `before`."""
-        return self.action in ("fell_back", "dropped") and self.reason != EARLIER and self.op not in WRITERS
+        return (
+            self.action in ("fell_back", "dropped")
+            and self.reason not in (EARLIER, "joined")
+            and self.op not in WRITERS
+        )
 
 
 @dataclass(frozen=True, slots=True)
