@@ -326,8 +326,10 @@ def _usage(step: StepProgress) -> str:
 
 
 def _describe_fate(action: str, reason: str) -> str:
-    if action == "dropped" and reason in ("expanded", "joined"):  # nothing was lost
+    if (action, reason) == ("dropped", "expanded"):  # nothing was lost
         return "replaced by their questions"
+    if (action, reason) == ("dropped", "joined"):
+        return "put back into their dialogues"
     return action.replace("_", " ") + ("" if reason == "ok" else f" ({reason})")
 
 

@@ -62,13 +62,18 @@ def list_english():
     return list_written("paraphrases", lambda language: language == "en")
 
 
+def list_long():
+    return [(row, is_faithful) for row, is_faithful in list_english() if estimate_words(row.answer) > 100]
+
+
 def list_other_languages():
     return list_written("paraphrases", lambda language: language != "en")
 
 
 SETS = {
     "paraphrases": ("free paraphrases", list_english, faithfulness_filter, {}),
-    "languages": ("the same in other languages", list_other_languages, faithfulness_filter, {}),
+    "long": ("of these, the long ones", list_long, faithfulness_filter, {}),
+    "languages": ("free paraphrases in seven other languages", list_other_languages, faithfulness_filter, {}),
     "edits": ("small edits", list_edits, faithfulness_filter, {}),
     "translations": ("translations", lambda: list_written("translations"), faithfulness_filter, {"translation": True}),
     "rules": ("free paraphrases, `cross_encoder: null`", list_english, faithfulness_filter, {"cross_encoder": None}),
