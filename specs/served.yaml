@@ -31,11 +31,13 @@ source:
   split: {validation: 0, test: 0}
 
 graph:
-  rewritten: {op: rewrite, from: source, preset: raft, model: writer, samples: 4}
+  turns: {op: split_turns, from: source} # if your rows are dialogues, each answer is rewritten
+  rewritten: {op: rewrite, from: turns, preset: raft, model: writer, samples: 4}
   close: {op: semantic_filter, from: rewritten, min_cosine: 0.8}
   faithful: {op: faithfulness_filter, from: close, keep: all} # a cosine does not see a changed fact
   graded: {op: judge, from: faithful, judges: [writer], constrained: true, min_score: 4}
   likeliest: {op: select, from: graded, by: likelihood, model: scorer}
-  written: {op: export, from: likeliest, to: runs/served/rows.jsonl}
+  joined: {op: join_turns, from: likeliest}
+  written: {op: export, from: joined, to: runs/served/rows.jsonl}
 
 report: {sections: [funnel, diagnostics, examples, provenance]}

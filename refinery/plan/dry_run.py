@@ -7,7 +7,7 @@ table step that reads an unknown row is unknown as a whole.
 import asyncio
 import contextvars
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -107,6 +107,9 @@ class DryRun:
         for reads in step.reads:
             self._fetch(reads)
         unknown = sum(self._unknown.get(reads, 0) for reads in step.reads)
+        if step.needs_all and step.op == "rewrite":  # its trial changes no request, but may spare most of them
+            guess = await self._rows(step)
+            return replace(guess, at_least=0, more=guess.at_least + guess.more)
         if step.needs_all and (unknown or not step.is_table):
             return self._lose(step)
         return await (self._table(step) if step.is_table else self._rows(step))

@@ -49,10 +49,12 @@ def reword(prompt: str) -> str:
 
 @pytest.fixture(autouse=True)
 def _here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """In a folder of its own, with a cross-encoder that knows leaving from arriving, and no sentence encoder."""
+    """In a folder of its own, with a cross-encoder that knows leaving from arriving and eleven from five,
+    and no sentence encoder."""
 
     def predict(self, pairs):
-        return np.array([[0, 1] if ("arrives" in a) != ("arrives" in b) else [1, 0] for a, b in pairs], dtype=float)
+        differ = [any((word in a) != (word in b) for word in ("arrives", "eleven")) for a, b in pairs]
+        return np.array([[0, 1] if each else [1, 0] for each in differ], dtype=float)
 
     def no_encoder(name):
         raise UserError("no encoder in this test")

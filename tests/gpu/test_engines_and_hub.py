@@ -63,13 +63,16 @@ def test_a_small_judge_gets_more_than_its_weights(monkeypatch: pytest.MonkeyPatc
     assert all(24 * 2**30 * declared_share(shared[name]) > size + 2**31 for name, size in sizes.items())
 
 
+ONE_READER = {"multilingual_cross_encoder": None}
+
+
 @pytest.mark.parametrize(
     ("step", "weights", "share"),
     [
         ({"op": "generate"}, 8, None),
         ({"op": "select", "by": "likelihood", "model": "self"}, 8, 0.8),
-        ({"op": "faithfulness_filter", "cross_encoder": "org/nli-large"}, 8, 0.7),
-        ({"op": "faithfulness_filter", "cross_encoder": "org/nli-large"}, 11, None),
+        ({"op": "faithfulness_filter", "cross_encoder": "org/nli-large", **ONE_READER}, 8, 0.7),
+        ({"op": "faithfulness_filter", "cross_encoder": "org/nli-large", **ONE_READER}, 11, None),
     ],
 )
 def test_an_engine_leaves_a_t4_room_for_likelihoods_and_checkers(tmp_path, monkeypatch, step, weights, share) -> None:

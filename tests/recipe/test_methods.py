@@ -156,13 +156,14 @@ def test_sdft_takes_a_multiple_of_the_rate_except_on_the_lab():
     assert [spec.train.methods["sdft"].params.rate_multiple for spec in specs] == [4, 1]
 
 
-def test_fusions_in_a_language_that_entailment_cannot_read_are_not_all_rejected():
+def test_fusions_in_another_language_are_read_too():
     answer = "Das Werkzeug Nummer {} wird gut getrocknet und in einem kühlen Raum aufbewahrt, wo es keinen Frost gibt."
     rows = [
         {"question": f"Wie lagere ich das Werkzeug {n} über den Winter?", "answer": answer.format(n)} for n in range(40)
     ]
     spec = refinery.init(write_rows("pflege.jsonl", rows), write_model(), methods="raft", aim="task")
-    assert spec.graph["raft_fused"].params.verify.unchecked == "pass"
+    verify = spec.graph["raft_fused"].params.verify
+    assert verify.multilingual_cross_encoder and verify.unchecked == "reject"
 
 
 def test_every_registered_method_gives_a_valid_spec():

@@ -16,11 +16,11 @@ def test_points_measured_under_other_settings_are_left_out(tmp_path: Path) -> No
     train = {"seeds": [0], "tune": {"learning_rate": [0.1, 0.2, 0.3]}, "methods": methods}
     spec = Spec(name="x", source=SourceSpec(lab="clinic"), train=train)
     store = Store(tmp_path / "s.duckdb")
-    for rate, role, batch_sizes in ((0.1, "final", (8,)), (0.2, "tuning", (64,)), (0.3, "tuning", (64, 8))):
+    for rate, role, precisions in ((0.1, "final", (32,)), (0.2, "tuning", (16,)), (0.3, "tuning", (16, 32))):
         store.start_checkpoint(f"c{rate}", "run", "m", "sft", {"learning_rate": rate}, 0, "d", "b", "", role)
-        for size in batch_sizes:
-            settings = {"batch_size": size}
-            store.add_scores([Score(f"c{rate}", VALIDATION, "acc", size / 100, 0, 1, 9, f"f{size}", True, settings)])
+        for bits in precisions:
+            settings = {"dtype": f"float{bits}", "max_tokens": round(1000 * rate)}  # more room is no other measure
+            store.add_scores([Score(f"c{rate}", VALIDATION, "acc", bits / 100, 0, 1, 9, f"f{bits}", True, settings)])
     finals = {"m": [row for row in store.checkpoints() if row["role"] == "final"]}
     found = trials(store, spec, finals)
-    assert [(t.params["learning_rate"], t.scores[VALIDATION].value) for t in found] == [(0.1, 0.08), (0.3, 0.08)]
+    assert [(t.params["learning_rate"], t.scores[VALIDATION].value) for t in found] == [(0.1, 0.32), (0.3, 0.32)]
