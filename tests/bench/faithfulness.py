@@ -5,7 +5,7 @@
 
 SummEdits, which people labelled, is read from the folder in REFINERY_DATA. The rows in tests/bench/data are
 model-written and model-labelled: each answer has a faithful text and one with a planted error. Nothing was chosen on
-the rows that are measured here. Designs were compared on other paraphrases, on translations_development.jsonl and on
+the rows that are measured here. Designs were compared on other paraphrases, on the files *_development.jsonl and on
 the part "tune" of SummEdits.
 """
 
@@ -49,17 +49,17 @@ def list_edits():
     return [(Example(each["id"], [], each["reference"], each["rewrite"]), each["faithful"]) for each in pairs]
 
 
-def list_written(name, is_wanted=lambda language: True):
+def list_written(name):
     rows = []
     for item in map(json.loads, (HERE / "data" / f"{name}.jsonl").read_text("utf-8").splitlines()):
         prompt = [{"role": "user", "content": item["question"]}]
-        for label in ("faithful", "flawed") if is_wanted(item["language"]) else ():
+        for label in ("faithful", "flawed"):
             rows.append((Example(f"{item['id']} {label}", prompt, item["answer"], item[label]), label == "faithful"))
     return rows
 
 
 def list_english():
-    return list_written("paraphrases", lambda language: language == "en")
+    return list_written("paraphrases")
 
 
 def list_long():
@@ -67,7 +67,7 @@ def list_long():
 
 
 def list_other_languages():
-    return list_written("paraphrases", lambda language: language != "en")
+    return list_written("other_languages")
 
 
 SETS = {

@@ -3,7 +3,7 @@
     python -m tests.bench.writers TITLE MODEL FOLDER [KEY=VALUE ...]    # resumes; MODEL may be a server's URL
     python -m tests.bench.writers                                       # prints the table, and fills it into the manual
 
-The answers are the first English ones of up to 45 words in data/paraphrases.jsonl, on which nothing was chosen.
+The answers are the first ones of up to 45 words in data/paraphrases.jsonl, on which nothing was chosen.
 results/writers.json has each delivered text. Its `wrong` names those that a model labelled as wrong on reading, with
 the fault; a new run takes it out.
 """
@@ -29,7 +29,7 @@ ROWS, MAX_WORDS = 30, 45
 
 def draw_rows():
     items = map(json.loads, (HERE / "data" / "paraphrases.jsonl").read_text("utf-8").splitlines())
-    short = [item for item in items if item["language"] == "en" and len(item["answer"].split()) <= MAX_WORDS]
+    short = [item for item in items if len(item["answer"].split()) <= MAX_WORDS]
     return [{key: item[key] for key in ("id", "question", "answer")} for item in short[:ROWS]]
 
 

@@ -10,11 +10,11 @@ from refinery.checks.faithfulness import KNOWN_SOLUTIONS
 from refinery.checks.faithfulness.check import TEXTS_AT_ONCE
 from refinery.checks.worked.equations import find_false_equation
 from refinery.errors import UserError
-from refinery.models.local.entailment import DEFAULT, LARGE, MULTILINGUAL
+from refinery.models.local.entailment import ACROSS_LANGUAGES, DEFAULT, LARGE, MULTILINGUAL
 from refinery.ops import faithfulness_filter
 
 QUESTION = "How do I give the skis back?"
-NAMES = {DEFAULT: "first", LARGE: "second", MULTILINGUAL: "multilingual"}
+NAMES = {DEFAULT: "first", LARGE: "second", MULTILINGUAL: "multilingual", ACROSS_LANGUAGES: "across"}
 
 
 @pytest.fixture
@@ -136,7 +136,7 @@ GERMAN = "Die Hütte schließt um 18 Uhr. Bitte stellen Sie die Skier in den St�
 def test_a_translation_is_read_both_ways_sentence_by_sentence(check):
     assert check(ENGLISH, GERMAN, translation=True).reason == "ok"
     shuts, schliesst = "The hut shuts at 18:00.", "Die Hütte schließt um 18 Uhr."
-    assert {("multilingual", shuts, schliesst), ("multilingual", schliesst, shuts)} < set(check.asked)
+    assert {("across", shuts, schliesst), ("across", schliesst, shuts)} < set(check.asked)
     assert len(check.asked) == 4
 
 

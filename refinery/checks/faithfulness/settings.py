@@ -6,7 +6,7 @@ from pydantic import Field, model_validator
 
 from refinery.checks.faithfulness.layout import Part
 from refinery.checks.faithfulness.records import Leeway
-from refinery.models.local.entailment import DEFAULT, LARGE, MULTILINGUAL
+from refinery.models.local.entailment import ACROSS_LANGUAGES, DEFAULT, LARGE, MULTILINGUAL
 from refinery.params import AUTO, EncoderName, ModelName, OpParams
 
 MIN_ENTAILMENT = 0.5
@@ -22,7 +22,8 @@ class Faithfulness(OpParams):
     """It reads the sentences that the first is not sure of, and must agree. Default: none if you set
     `cross_encoder`."""
     multilingual_cross_encoder: EncoderName | None = MULTILINGUAL
-    """It reads translations and rows in other languages. Default: none if `cross_encoder` is null."""
+    """It reads translations and rows in other languages. Default: for a `translation`
+    MoritzLaurer/mDeBERTa-v3-base-mnli-xnli, and none if `cross_encoder` is null."""
     min_entailment: float = Field(default=MIN_ENTAILMENT, ge=0, le=1)
     """Every sentence of either text must follow from the other text with this probability. The check stops at its
     verdict, so a sweep is an estimate: below this value it counts too many rows, and above it too few."""
@@ -67,6 +68,8 @@ class Faithfulness(OpParams):
             data = {"second_cross_encoder": None, **data}
         if data.get("cross_encoder", DEFAULT) is None:
             data = {"multilingual_cross_encoder": None, **data}
+        if data.get("translation"):
+            data = {"multilingual_cross_encoder": ACROSS_LANGUAGES, **data}
         return data
 
     @property

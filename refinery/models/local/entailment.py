@@ -21,7 +21,9 @@ if TYPE_CHECKING:  # it loads duckdb, and a spec is checked without it
 DEFAULT = "MoritzLaurer/DeBERTa-v3-base-mnli-fever-anli"
 LARGE = "MoritzLaurer/DeBERTa-v3-large-mnli-fever-anli-ling-wanli"
 """It takes three times as long, and errs on other texts."""
-MULTILINGUAL = "MoritzLaurer/mDeBERTa-v3-base-mnli-xnli"
+MULTILINGUAL = "MoritzLaurer/mDeBERTa-v3-base-xnli-multilingual-nli-2mil7"
+ACROSS_LANGUAGES = "MoritzLaurer/mDeBERTa-v3-base-mnli-xnli"
+"""It rejects far fewer right translations than MULTILINGUAL, and within one language overlooks twice as many errors."""
 SMALL = "cross-encoder/nli-deberta-v3-small"
 """Enough to tell whether two short questions ask the same."""
 LABELS = ("entailment", "contradiction")
