@@ -106,7 +106,7 @@ def format_share(count, n):
 
 
 def format_filters():
-    """The table in docs/faithfulness.md. The time is that of a faithful text, which is read to its end."""
+    """The table in docs/faithfulness.md. The time is the mean over the faithful texts."""
     lines = [
         "| texts | flawed ones passed | faithful ones rejected | words | CPU seconds a row |",
         "|---|---|---|---|---|",
