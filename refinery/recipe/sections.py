@@ -140,6 +140,8 @@ def outline_evaluation(rows: Rows | None, settings: Settings, judge: JudgeOption
         evaluate["judge"] = "judge"
     if settings.vllm_context:
         evaluate["backend"] = Entry("self", "each checkpoint is served like that model")
+    if settings.vllm_context and settings.machine.device == "cpu":
+        evaluate["skill_items"] = Entry("staged", "all items would take a CPU too long")
     evaluate |= {"batch_size": settings.inference.batch_size, **settings.inference.list_precision_keys()}
     return Block(evaluate=evaluate)
 

@@ -264,7 +264,8 @@ class EvaluateSpec(ItemsSpec):
     """Names under `own` that are scored and shown, but belong to no mean and no verdict."""
     skill_items: Literal["all", "few", "staged"] = auto("all")
     """For the suite `skills`: staged asks more items only while the verdict is open. all and few ask fixed sets; few
-    has the easiest items, with shorter answers. auto is staged if the run delivers a model, else all."""
+    has the easiest items, with shorter answers. auto is staged if the run delivers a model and scores in this process.
+    Else it is all."""
     check: Kind | None = auto(None)
     """The rule by which the benchmark heldout compares an answer with the reference. auto: `train.select.check`, or the
     one that suits the answers."""

@@ -11,6 +11,7 @@ from tests.bench.forgetting_rows import SPECS, SPLITS
 
 pytestmark = pytest.mark.slow
 QUICK = ["evaluate.general=[lab_sums]", "train.defaults.max_steps=6", "train.defaults.learning_rate=0.03", UNMERGED]
+QUICK += ["train.select.against_base=false"]  # at that rate the recipe ends above its limit of drift
 
 
 def test_pieces_apart_score_as_one_run_does(tmp_path, monkeypatch):

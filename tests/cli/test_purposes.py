@@ -207,7 +207,8 @@ def test_a_local_writer_with_another_purpose_neither_searches_nor_prefers_the_re
     monkeypatch.setattr("refinery.recipe.refine.spec.LARGE_WRITER", 1)
     planned = refinery.refine("ferry.jsonl", str(tiny_model()), purpose="mend", dry_run=True)
     assert list(planned.spec.graph) == ["rewritten", "reworded", "faithful"]
-    assert [(step.step, step.requests) for step in planned.forecast] == [("rewritten", len(TEXTS))]
+    assert [(step.step, step.requests) for step in planned.forecast] == [("rewritten", len(TEXTS)), ("faithful", 0)]
+    assert [step.check_seconds > 0 for step in planned.forecast] == [False, True]
 
 
 @pytest.mark.parametrize(

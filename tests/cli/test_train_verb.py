@@ -322,7 +322,8 @@ def test_a_grid_is_chosen_by_what_is_kept(tmp_path: Path) -> None:
     chose, final = (store.samples(benchmark=name) for name in ("lab_facts@choosing", "lab_facts"))
     right = {rate: sum(each.value for each in chose if rates[each.checkpoint] == rate) for rate in roles}
     assert right[0.1] < right[1e-6] == right[None]
-    assert len(chose) == 24 and len(final) == 16 and not {s.prompt for s in final} & {s.prompt for s in chose}
+    # The undone model never stops, so its 8 items are asked again with more room.
+    assert len(chose) == 32 and len(final) == 16 and not {s.prompt for s in final} & {s.prompt for s in chose}
     figure = tuning.render(gather(store, load_spec(path)))[-1]
     assert isinstance(figure, Figure) and len(figure.data.rows) == 2
     shown = [float(plain(row[2]).partition("%")[0]) for row in figure.data.rows]

@@ -66,10 +66,6 @@ def test_no_wording_is_held_out_beside_a_test_file(domain, is_held_out):
     assert spec.graph["worded"].params.hold_out == is_held_out
 
 
-def test_vllm_is_asked_in_stages_too():
-    assert load(f"{REAL}{RECIPE}evaluate: {{backend: vllm}}").evaluate.skill_items == "staged"
-
-
 @pytest.mark.parametrize(
     ("keys", "rows", "judge"),
     [("", SUMS, "if_large"), (", check: contains", PROSE, False), (", preset: paper", SUMS, True)],

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import numpy as np
 
 from refinery.checks.faithfulness.claims import Claim
-from refinery.checks.faithfulness.records import Checked, Doubt
+from refinery.checks.faithfulness.records import Change, Checked, Doubt
 from refinery.models.local.entailment import TextPair
 from refinery.text.words import common_subsequence, words
 
@@ -30,16 +30,25 @@ async def check_claims(
     first_readings = await models[0]([(claim.premises[0], claim.statement.wording) for claim in claims])
     doubted = _place_doubts(doubts, claims)
     lowest = 1.0
-    for index in np.argsort(first_readings[:, 0], kind="stable").tolist():
+
+    def rank(index: int) -> tuple[bool, float]:
+        """A contradiction fails both ways, and the response's sentence is the one to show."""
+        return not _is_opposed(claims[index], first_readings[index, 1]), first_readings[index, 0]
+
+    for index in sorted(range(len(claims)), key=rank):
         claim, doubt = claims[index], doubted.get(index)
         needed = max(threshold, DOUBTED) if doubt else threshold
         entailment, contradiction = await _read_claim(claim, first_readings[index], models, needed, bool(doubt))
         if entailment < needed:
-            is_opposed = contradiction > 0.5 and claim.change == "added"
-            own = Doubt("not_entailed", "contradicted" if is_opposed else claim.change, claim.statement.sentence)
+            change: Change = "contradicted" if _is_opposed(claim, contradiction) else claim.change
+            own = Doubt("not_entailed", change, claim.statement.sentence)
             return Checked("entailment", doubt or own, entailment)
         lowest = min(lowest, entailment)
     return Checked("entailment", None, lowest)
+
+
+def _is_opposed(claim: Claim, contradiction: float) -> bool:
+    return claim.change == "added" and contradiction > 0.5
 
 
 async def _read_claim(

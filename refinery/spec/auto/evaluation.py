@@ -102,7 +102,7 @@ def _choose_scoring(resolver: Resolver, evaluate: EvaluateSpec) -> dict[str, Any
     if has_verdict or spec.report.comparisons:  # neither uses it, and on a CPU it takes minutes
         chosen["movement"] = 0
     has_suite = any(name.startswith("skills") for name in evaluate.general)
-    if has_verdict and has_suite:
+    if has_verdict and has_suite and evaluate.backend == "transformers":  # an engine would start anew for each stage
         chosen["skill_items"] = "staged"
     benchmarks = [*evaluate.domain, *evaluate.general]
     asks_rows = select or any(name.startswith(HELDOUT) for name in benchmarks)
