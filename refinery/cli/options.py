@@ -131,7 +131,9 @@ DryRun = Annotated[
 ]
 JudgeModel = Annotated[
     str | None,
-    typer.Option("--judge", help="A model that grades prose: a hub id, a folder, or its name at --judge-url."),
+    typer.Option(
+        "--judge", help="A model that grades prose or reads solutions: a hub id, a folder, or its name at --judge-url."
+    ),
 ]
 JudgeUrl = Annotated[
     str | None,

@@ -3,6 +3,7 @@
 from typing import Any
 
 from refinery.errors import UserError
+from refinery.ops._auto import are_calculations
 from refinery.recipe.cure import count_anchor_tokens
 from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.outline import Block, Entry
@@ -43,12 +44,14 @@ PURPOSES = {
 
 
 class JudgeOptions(ModelOptions):
-    """The model that grades prose."""
+    """The model that grades prose, and reads rewrites."""
 
     def check(self, rows: Rows | None) -> None:
         self.check_url("judge")
         if self.model and rows and not choose_measures(rows, self):
             raise UserError("--judge grades answers to test rows, and a manner has none; leave it out, or add --test")
+        if self.model and rows and are_calculations(rows):  # it reads their guided solutions
+            return
         if self.model and (rows is None or rows.answers.rule or rows.purpose != "answers"):
             raise UserError("--judge grades prose, and these answers have a rule; leave it out, or add --answers prose")
 

@@ -10,6 +10,7 @@ from evals.compare.comparable import judge
 from evals.compare.items import BASE, Panel, arm, read
 from evals.compare.outcomes import ModelVerdict
 from evals.compare.results import Comparison, Estimate
+from evals.harness.parts import whole
 from refinery.graph.steps import located
 from refinery.records import Score
 from refinery.spec.spec import Spec
@@ -142,7 +143,8 @@ def _alike(scores: Sequence[Score], like: dict[str, Score]) -> dict[str, Score]:
     kept = {}
     for score in filter(is_primary, reversed(scores)):
         verdict = judge(score, like.setdefault(score.benchmark, score))
-        if score.benchmark == VALIDATION:  # a point whose answers were cut off was asked again, with more room
+        is_for_choosing = score.benchmark == VALIDATION or whole(score.benchmark) != score.benchmark
+        if is_for_choosing:  # a point whose answers were cut off was asked again, with more room
             verdict = verdict.without(["max_tokens", "batch_size"])
         if not verdict.refused:
             kept[score.benchmark] = score

@@ -14,6 +14,7 @@ from tests.recipe.test_writing import write_rows
 
 pytestmark = pytest.mark.slow
 SHORT = ["sources.general.limit=16", "train.defaults.learning_rate=2e-3", "evaluate.max_tokens=8"]
+SHORT += ["train.select.against_base=false"]  # with so few anchors, the recipe ends above its limit of drift
 
 
 def write_task(name, labels):
