@@ -7,7 +7,7 @@ from datetime import datetime
 from refinery import models
 from refinery.errors import UserError
 from refinery.graph.steps import has_params
-from refinery.graph.stored_run import stored_spec
+from refinery.graph.stored_run import read_written, stored_spec
 from refinery.records import SOURCE, canonical
 from refinery.spec.spec import Spec, fingerprints, order, shown
 from refinery.store.graphs import StoredPoint, list_points, list_versions, read_graph, set_points
@@ -79,12 +79,21 @@ def find_fingerprints(store: Store, spec: Spec, notes: list[str]) -> dict[str, s
 
 def _has_same_graph(store: Store, spec: Spec, started_at: datetime) -> bool:
     """Whether the spec describes the same steps as that of the run which was under way at `started_at`."""
+    run = next((run for run in store.runs() if run["started_at"] <= started_at), None)
+    if run is None:
+        return False
+
+    def describe(stored: Row) -> list[list[object]]:
+        return [_describe_graph(each.spec) for each in stored_spec(stored).points if each.id == spec.point.id]
+
     try:
-        runs = [run for run in store.runs() if run["started_at"] <= started_at]
-        points = stored_spec(runs[0]).points if runs else []
+        then = describe(run)
+        if then == [_describe_graph(spec)]:
+            return True
+        # The run may have recorded no value for a key that is `auto` today, so read the spec as it would have.
+        return bool(then) and then == describe(run | read_written(spec))
     except UserError:
         return False
-    return any(each.id == spec.point.id and _describe_graph(each.spec) == _describe_graph(spec) for each in points)
 
 
 def _describe_graph(spec: Spec) -> list[object]:

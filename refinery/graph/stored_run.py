@@ -16,15 +16,19 @@ from refinery.versions import versions
 
 
 def record_run(store: Store, spec: Spec) -> str:
-    """Start a run of the spec, and return its id. No API key is stored: specs refer to keys as ${NAME}, overrides of
-    `api_key` are left out, and the store masks other credentials."""
-    if spec._file is not None and spec._file.exists():
-        text = read_text(spec._file)
-        overrides = [override for override in spec._overrides if "api_key" not in override]
-    else:  # made in Python, or read from a store
-        text, overrides = yaml.safe_dump(spec.public(), sort_keys=False), []
+    """Start a run of the spec, and return its id."""
+    written = read_written(spec)
     auto_values = {point.id: point.spec.auto_values for point in spec.points}
-    return store.start_run(spec.name, text, digest(spec.public()), versions(), overrides, auto_values)
+    fingerprint = digest(spec.public())
+    return store.start_run(spec.name, written["spec"], fingerprint, versions(), written["overrides"], auto_values)
+
+
+def read_written(spec: Spec) -> Row:
+    """Return a run's columns `spec` and `overrides`. They hold no API key: specs refer to keys as ${NAME}, overrides of
+    `api_key` are left out, and the store masks other credentials."""
+    if spec._file is None or not spec._file.exists():  # made in Python, or read from a store
+        return {"spec": yaml.safe_dump(spec.public(), sort_keys=False), "overrides": []}
+    return {"spec": read_text(spec._file), "overrides": [each for each in spec._overrides if "api_key" not in each]}
 
 
 def stored_spec(run: Row, overrides: Sequence[str] = ()) -> Spec:
