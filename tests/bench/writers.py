@@ -1,7 +1,7 @@
 """What `refinery refine` makes of 30 short answers with a real writer.
 
     python -m tests.bench.writers TITLE MODEL FOLDER [KEY=VALUE ...]    # resumes; MODEL may be a server's URL
-    python -m tests.bench.writers                                       # prints the table, and fills it into the manual
+    python -m tests.bench.writers                                       # prints the table
 
 The answers are the first ones of up to 45 words in data/paraphrases.jsonl, on which nothing was chosen.
 results/writers.json has each delivered text. Its `wrong` names those that a model labelled as wrong on reading, with
@@ -9,7 +9,6 @@ the fault; a new run takes it out.
 """
 
 import json
-import re
 import sys
 import time
 from contextlib import chdir
@@ -22,8 +21,6 @@ from tests.bench.faithfulness import format_share
 
 HERE = Path(__file__).parent.resolve()
 RESULTS = HERE / "results" / "writers.json"
-PAGE = HERE.parents[1] / "docs" / "refining.md"
-MARKED = re.compile(r"(?<=<!-- writers -->\n\n).*?(?=\n\n<!-- end -->)", re.DOTALL)
 ROWS, MAX_WORDS = 30, 45
 
 
@@ -70,6 +67,4 @@ if __name__ == "__main__":
         measured = {title: measure_writer(model, Path(folder), overrides)}
         stored = json.loads(RESULTS.read_text("utf-8"))
         RESULTS.write_text(json.dumps(stored | measured, indent=1, ensure_ascii=False) + "\n", "utf-8")
-    else:
-        PAGE.write_text(MARKED.sub(lambda _: format_table(), PAGE.read_text("utf-8")), "utf-8")
     print(format_table())

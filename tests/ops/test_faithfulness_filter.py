@@ -7,7 +7,6 @@ import pytest
 from refinery.errors import RowError
 from refinery.ops import faithfulness_filter, fuse, grounding_filter, rewrite
 from tests.bench.faithfulness import format_filters
-from tests.bench.writers import format_table
 
 QUESTION = "What does the museum's ticket include?"
 REFERENCE = "The ticket costs 12 euros. It includes the garden and is valid for a day."
@@ -397,12 +396,8 @@ def test_allow_is_suggested_when_most_rows_fall_back_for_what_it_permits(run, ro
         assert op.advice(op.Params(), [lost, kept]) is None
 
 
-@pytest.mark.parametrize(
-    ("format_lines", "page"),
-    [(format_filters, "docs/faithfulness.md"), (format_table, "docs/refining.md")],
-)
-def test_the_manuals_error_rates_are_the_stored_ones(format_lines, page):
-    assert format_lines() in (Path(__file__).parents[2] / page).read_text("utf-8")
+def test_the_manuals_error_rates_are_the_stored_ones():
+    assert format_filters() in (Path(__file__).parents[2] / "docs/faithfulness.md").read_text("utf-8")
 
 
 def test_the_article_before_an_age_is_no_option(check):
