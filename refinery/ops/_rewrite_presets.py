@@ -216,10 +216,10 @@ _EVERY_ROW = {"only_prose": False, "trial": None}
 _AS_WRITTEN = {**_EVERY_ROW, "keep_option": False, "keep_form": False}
 _SDFT = {"banned": SDFT_BANNED, "banned_starts": ("your turn",), **_AS_WRITTEN}
 PRESETS: dict[str, dict[str, Any]] = {
-    "closer": {**_FAITHFUL_KEYS, "samples": 2},
+    "closer": _FAITHFUL_KEYS,
     "faithful": {"prompt": FAITHFUL, **_FAITHFUL_KEYS},
     "mend": {"prompt": MEND, **_FAITHFUL_KEYS, "temperature": 0.0},
-    "shorten": {"prompt": SHORTEN, **_FAITHFUL_KEYS, "samples": 2},
+    "shorten": {"prompt": SHORTEN, **_FAITHFUL_KEYS},
     "sentence": {"prompt": SENTENCE},
     "worked": {"prompt": WORKED, "banned": WORKED_BANNED},
     "constrained": {"prompt": _constrained.PROMPT, "temperature": 0.0, "word_encoder": encoder.DEFAULT},

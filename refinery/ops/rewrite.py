@@ -14,7 +14,7 @@ Without one, the texts are not trained on, nor written to `output`, unless a pap
 prefill and temperature; a key that is set explicitly overrides it. All wording is ours. The papers' presets rewrite
 every row, without a trial.
 
-    closer           the default: a paraphrase after four examples, so that a writer adds and drops less; two samples
+    closer           the default: a paraphrase after four examples, so that a writer adds and drops less
     faithful         the same, but lists become sentences, which needs `keeps_layout: []` in a later check; one sample
     mend             spelling, grammar and punctuation are corrected, greedily
     shorten          about half the length, which needs `allow: [dropped]` in a later check
@@ -110,8 +110,9 @@ class Params(WriterParams):
     prompt: Template = auto(FAITHFUL_IN_LAYOUT)
     """auto: the preset's. Under closer, the lab's models get the short one that they were trained on."""
     banned: tuple[str, ...] = BANNED
-    samples: int = Field(1, ge=1, le=64)
-    """Candidates for each row, with sample indices 0 to samples - 1. The usable ones become `candidates`."""
+    samples: int = auto(1, ge=1, le=64)
+    """Candidates for each row, with sample indices 0 to samples - 1. The usable ones become `candidates`. auto: 2
+    for the presets closer and shorten, unless the temperature is 0 or only an export follows; else 1."""
     only_prose: bool = True
     """A row keeps its answer, as not_prose, if that holds reasoning, tags, a call or JSON, is mostly code, or is a
     translation. Code in backticks or a fence must stay as it is."""
@@ -149,10 +150,7 @@ class Params(WriterParams):
             return data
         if language.may_change_language(f"{data.get('system')}\n{data.get('prompt')}"):
             data = {"keep_language": False, **data}
-        keys = with_preset(data, PRESETS, "constrained" if data.get("word_encoder") else "closer")
-        if keys.get("temperature") == 0 and "samples" not in data:
-            keys.pop("samples", None)  # a preset's further samples would be paid for, and be the same text
-        return keys
+        return with_preset(data, PRESETS, "constrained" if data.get("word_encoder") else "closer")
 
     @model_validator(mode="after")
     def _used_by_search(self) -> Params:

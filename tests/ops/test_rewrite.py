@@ -174,5 +174,4 @@ def test_acceptance_of_sdft(fake, row, run, text, phrase):
 
 def test_notes():
     assert rewrite.notes(rewrite.Params()) == []
-    assert (rewrite.Params().samples, rewrite.Params(temperature=0).samples) == (2, 1)
     assert "same text" in rewrite.notes(rewrite.Params(preset="agent", samples=3))[0]

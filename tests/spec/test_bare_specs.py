@@ -27,7 +27,7 @@ GERMAN = [
 def test_a_trial_is_made_for_many_rows_or_before_training(text, count, is_tried):
     spec = load(REAL + text, [{"question": f"Twice {n}?", "answer": f"It is {2 * n}."} for n in range(count)])
     assert (spec.graph["drafts"].params.trial is not None) == is_tried
-    assert spec.auto_values["graph.drafts"] == {"trial": {} if is_tried else None}
+    assert spec.auto_values["graph.drafts"]["trial"] == ({} if is_tried else None)
 
 
 def test_a_step_without_a_trial_is_exported_after_its_rows_are_gone():
@@ -91,3 +91,18 @@ def test_unchecked_rewrites_are_refused_before_any_request(text):
     assert call("validate", "spec.yaml").code == 2
     for choice in ("allow_unchecked=true", "graph.drafts.preset=raft"):
         assert call("validate", "spec.yaml", "--set", choice).code == 0
+
+
+@pytest.mark.parametrize(
+    ("keys", "reader", "samples"),
+    [
+        ("", "op: faithfulness_filter", 2),
+        ("temperature: 0", "op: faithfulness_filter", 1),
+        ("preset: raft", "op: faithfulness_filter", 1),
+        ("", "op: export, to: out.jsonl", 1),
+        ("samples: 3", "op: export, to: out.jsonl", 3),
+    ],
+)
+def test_a_second_sample_is_paid_for_only_if_it_can_be_used(keys, reader, samples):
+    spec = load(f"{REAL}graph: {{new: {{op: rewrite, from: source, {keys}}}, last: {{{reader}, from: new}}}}")
+    assert spec.graph["new"].params.samples == samples

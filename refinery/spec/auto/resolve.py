@@ -43,11 +43,20 @@ def _choose_for_step(spec: Spec, name: str, rows: Survey) -> dict[str, Any]:
     writers = [each.params for each in list_steps_behind(spec, name) if each.op == "rewrite"]
     if step.op == "rewrite" and "trial" in step.params.list_open_keys():
         chosen["trial"] = choose_trial(spec, name, rows)
+    if step.op == "rewrite" and _may_use_second_sample(spec, name):
+        chosen["samples"] = 2
     if step.op == "join_turns":
         chosen["all_or_none"] = not all(getattr(each, "keep_language", True) for each in writers)
     if step.op == "faithfulness_filter" and any(map(_solves_from_reference, writers)):
         chosen["guided"] = True
     return chosen
+
+
+def _may_use_second_sample(spec: Spec, name: str) -> bool:
+    """It is paid for in vain if it would be the same text, or if no step could prefer it."""
+    rewrite: Any = spec.graph[name].params
+    readers = {step.op for step in spec.graph.values() if name in step.upstream}
+    return rewrite.preset in ("closer", "shorten") and rewrite.temperature > 0 and readers != {"export"}
 
 
 def _solves_from_reference(rewrite: Any) -> bool:
