@@ -294,7 +294,7 @@ def test_served(folder: Path, url: str, monkeypatch) -> None:
     path = folder / "specs" / "served.yaml"
     document = yaml.read(path).data
     del document["models"]["scorer"], document["graph"]["likeliest"]
-    document["graph"]["written"]["from"] = "graded"
+    document["graph"]["joined"]["from"] = "graded"
     path.write_text(json.dumps(document), "utf-8")
     store = Store(folder / "served.duckdb")
     results = run_graph(load_spec(path), store)
