@@ -43,6 +43,8 @@ class Conditions:
     """The step with the base model's answers to general prompts."""
     writer: str = "self"
     """The name under `models` of the strongest model at hand."""
+    encoder: Mapping[str, str] = field(default_factory=dict)
+    """The key `encoder` of a step, if the default does not read the rows' language."""
     verify: Mapping[str, Any] = field(default_factory=dict)
     """Keys of the faithfulness check that suit the rows' language and the user's judge."""
     prompts: Mapping[str, str] = field(default_factory=dict)

@@ -9,6 +9,7 @@ from typing import Any
 
 from refinery.errors import UserError, check_known
 from refinery.lab import PROMPTS
+from refinery.models import encoder
 from refinery.ops._rewrite_presets import SENTENCE
 from refinery.recipe import cure
 from refinery.recipe.earlier import PREFIX as EARLIER
@@ -84,6 +85,7 @@ def describe_conditions(rows: Rows, settings: Settings, writer: ModelOptions, ju
         general_answers=GENERAL_ANSWERS,
         writer="writer" if writer.model else "self",
         prompts=prompts,
+        encoder={} if rows.encoder == encoder.DEFAULT else {"encoder": rows.encoder},
         verify=outline_reader(judge, is_lab=settings.tier == "lab"),
     )
 
