@@ -257,7 +257,8 @@ class EvaluateSpec(ItemsSpec):
     domain: list[str] = auto([])
     """What the training is for: a score here should rise. auto, in a spec that trains: heldout, or where every row is
     learnt, recall (the rows asked again) and reworded (the wordings that a step `reword` holds out). Prose has no rule,
-    so heldout becomes heldout_judged, or without a judge heldout_similarity and heldout_loss."""
+    so heldout becomes heldout_judged, or without a judge heldout_similarity and heldout_loss. It stays empty if the
+    spec sets `split: {train: 1}`, names `general` and delivers no model."""
     general: list[str] = auto([])
     """What should not be forgotten. auto: the suite `skills`, if the spec trains and names no benchmark at all."""
     other: list[str] = []

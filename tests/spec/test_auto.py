@@ -234,6 +234,20 @@ def test_rows_that_are_all_learnt_are_asked_again():
     }
 
 
+@pytest.mark.parametrize(
+    ("method", "source", "evaluate", "is_asked_again"),
+    [
+        ("sft", "split: {train: 1}", "{general: [skills]}", False),
+        ("sft", "split: {train: 1}", "{}", True),
+        ("sft", "aim: knowledge", "{general: [skills]}", True),
+        ("anchored", "split: {train: 1}", "{general: [skills]}", True),
+    ],
+)
+def test_a_spec_may_test_general_skill_alone(method, source, evaluate, is_asked_again):
+    spec = load(f"train: {{methods: {{one: {{method: {method}}}}}}}\nevaluate: {evaluate}", PROSE, source)
+    assert spec.evaluate.domain == (["recall", "recall_loss"] if is_asked_again else [])
+
+
 def test_a_file_as_a_benchmark_gets_the_rule_of_its_own_answers():
     write_rows(SUMS, "quiz.jsonl")
     spec = load(SFT + "evaluate: {own: {quiz: {path: quiz.jsonl}}, domain: [quiz]}")

@@ -6,6 +6,7 @@ from typing import Any
 from refinery.records import SOURCE
 from refinery.spec import catalog
 from refinery.spec.auto import measures
+from refinery.spec.auto.anchors import RECIPE
 from refinery.spec.auto.resolver import Resolver
 from refinery.spec.auto.survey import Survey
 from refinery.spec.sections import HELDOUT, RECALL, REWORDED, EvaluateSpec, OwnBenchmark
@@ -39,9 +40,24 @@ def _find_learnt_rows(resolver: Resolver) -> Survey | None:
     return rows if rows and not rows.source.shipped and len(rows.evidence.classes) > 1 else None
 
 
+def _tests_general_alone(spec: Spec, evaluate: EvaluateSpec) -> bool:
+    """The spec itself holds no row out and names what to test, and no delivery depends on a score for the task."""
+    if spec.train is None or spec.source is None or not evaluate.general:
+        return False
+    is_split_chosen = "train" in spec.auto_values.get(f"{SOURCE}.split", {})
+    if is_split_chosen or spec.source.split.train != 1:
+        return False
+    has_recipe = any(method.method == RECIPE for method in spec.train.methods.values())
+    return not (has_recipe or spec.train.select.among)
+
+
+def _is_domain_open(spec: Spec, evaluate: EvaluateSpec) -> bool:
+    return "domain" in evaluate.list_open_keys() and not _tests_general_alone(spec, evaluate)
+
+
 def _choose_recall(resolver: Resolver, evaluate: EvaluateSpec) -> dict[str, Any]:
     """Define the benchmarks for rows that are all learnt: a held-out wording of each, and the rows themselves."""
-    is_open = "domain" in evaluate.list_open_keys()
+    is_open = _is_domain_open(resolver.spec, evaluate)
     named = [name for name in evaluate.domain if name.startswith((RECALL, REWORDED)) and name not in evaluate.own]
     rows = _find_learnt_rows(resolver) if is_open or named else None
     if rows is None or (is_open and rows.count_splits(rows.source.split)["test"]):
@@ -64,7 +80,7 @@ def _choose_names(resolver: Resolver, evaluate: EvaluateSpec, recall: list[str])
     open_keys = evaluate.list_open_keys()
     if "domain" in open_keys and "general" in open_keys and resolver.spec.train:
         chosen["general"] = measures.list_general(is_lab_model=resolver.is_lab_model)
-    if "domain" in open_keys and (rows := _find_learnt_rows(resolver)):
+    if _is_domain_open(resolver.spec, evaluate) and (rows := _find_learnt_rows(resolver)):
         chosen["domain"] = recall or _list_heldout(resolver.spec, rows, evaluate)
     elif HELDOUT in evaluate.domain and (rows := resolver.survey(SOURCE)) and not rows.source.shipped:
         suited = _list_heldout(resolver.spec, rows, evaluate)
