@@ -131,7 +131,7 @@ class Params(TableParams):
     """auto: by the longest question, or 1,024 for a server."""
 
     def choose_auto(self, rows: Survey) -> dict[str, Any]:
-        if rows.purpose == "documents":  # the questions do not exist yet
+        if rows.purpose == "documents" or rows.source.layout == "passages":  # the questions do not exist yet
             return {"fill": False, "questions_only": True, "max_tokens": WORDING_TOKENS, "encoder": rows.encoder}
         questions = [row.question for row in rows.scan.sample if can_reword(row)]
         are_english = is_english(questions)
