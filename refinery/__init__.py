@@ -21,16 +21,15 @@ if TYPE_CHECKING:
     from refinery.anchors.callback import AnchorCallback
     from refinery.pipeline.compare import compare, verdict
     from refinery.pipeline.report import report
-    from refinery.pipeline.run import run
     from refinery.pipeline.stored_spec import open_store
-    from refinery.pipeline.view import view
     from refinery.plan.plan import StepPlan
     from refinery.recipe.external.anchors import write_anchors
     from refinery.recipe.external.evaluation import evaluate
     from refinery.recipe.external.export import export
     from refinery.recipe.external.repair import repair
     from refinery.recipe.finetune import init
-    from refinery.recipe.refine.verbs import diagnose, refine
+    from refinery.recipe.refine.renew import run
+    from refinery.recipe.refine.verbs import diagnose, refine, view
     from refinery.records import Example
     from refinery.spec.load import load_spec
     from refinery.spec.plugins import load_plugin
@@ -77,9 +76,9 @@ WHERE = {
     "load_spec": "refinery.spec.load",
     "open_store": "refinery.pipeline.stored_spec",
     "report": "refinery.pipeline.report",
-    "run": "refinery.pipeline.run",
+    "run": "refinery.recipe.refine.renew",
     "verdict": "refinery.pipeline.compare",
-    "view": "refinery.pipeline.view",
+    "view": "refinery.recipe.refine.verbs",
     "write_anchors": "refinery.recipe.external.anchors",
 }
 """Loaded on first use, so that the command line starts at once."""

@@ -4,16 +4,19 @@ The digest of each output is recorded in the hidden folder RECORDS beside it. So
 file, which it replaces, from one that was edited or is somebody else's.
 """
 
+import fcntl
 import logging
+import os
+import shutil
 import stat
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import count
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, TemporaryFile
 
 from refinery.errors import UserError
-from refinery.records import file_digest
+from refinery.records import digest, file_digest
 
 RECORDS = ".refinery"
 
@@ -32,8 +35,8 @@ def replacing(path: Path, *, force: bool = False, keep_in: Path | None = None) -
     `keep_in` where a tool would read it as one more file of rows.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
-    with TemporaryDirectory(dir=path.parent, prefix=".writing-") as folder:
-        new = Path(folder, path.name)
+    with _working_beside(path) as folder:
+        new = folder / path.name
         yield new
         digests = [file_digest(new)]
         if path.is_file():
@@ -47,6 +50,38 @@ def replacing(path: Path, *, force: bool = False, keep_in: Path | None = None) -
         record.parent.mkdir(exist_ok=True)
         record.write_text("\n".join(digests), "ascii")
         new.replace(path)
+
+
+@contextmanager
+def _working_beside(path: Path) -> Iterator[Path]:
+    """Yield an empty folder, which is locked while it is in use. So those that a kill has left can be removed."""
+    prefix = f".writing-{digest(path.name, 8)}-"
+    for left in path.parent.glob(f"{prefix}*"):
+        with suppress(OSError), _locked(left):
+            shutil.rmtree(left)
+    with TemporaryDirectory(dir=path.parent, prefix=prefix) as folder, ExitStack() as stack:
+        with suppress(OSError):  # a file system without locks, where nothing is removed either
+            stack.enter_context(_locked(Path(folder)))
+        yield Path(folder)
+
+
+@contextmanager
+def _locked(folder: Path) -> Iterator[None]:
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def refuse_unwritable(path: Path, cure: str) -> None:
+    """Raise UserError if no file can be made there. Call it before the work begins."""
+    folder = next(each for each in path.absolute().parents if each.exists())
+    try:
+        TemporaryFile(dir=folder).close()
+    except OSError as error:
+        raise UserError(f"{path}: cannot be written ({error.strerror}); {cure}") from None
 
 
 def write_output(path: Path, text: str, *, force: bool = False, keep_in: Path | None = None) -> None:

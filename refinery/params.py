@@ -48,6 +48,9 @@ EARLIER = "earlier"
 Name = Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]*$", max_length=80)]
 """A name that is safe in a path and a table: letters, digits, "_", "-" and "."."""
 
+RunName = Annotated[str, Field(pattern=r"^[^\x00-/:-@\[-`{-\xa0][^\x00-,/:-@\[-^`{-\xa0]*$", max_length=80)]
+"""A Name that may have the letters of any script, as the file that it is named after."""
+
 ENV_KEY = r"\$\{[A-Z_][A-Z0-9_]*(?::-(?:EMPTY)?)?\}"
 """Regular expression for an API key in a spec: an environment variable whose default is not a real key."""
 

@@ -48,6 +48,11 @@ it is a key of the prompt's last turn."""
 WITHHELD = "refinery_withheld"
 """A row's column that lists those of its columns that exports leave out, because a step removed text that they hold."""
 
+JOINED, EXPANDED, ONLY_READ = "joined", "expanded", "only_read"
+PASSED_ON = (JOINED, EXPANDED, ONLY_READ)
+"""Reasons for which a row ends at a step although nothing is lost: a turn goes back into its dialogue, a passage gives
+way to its questions, or a query only looks the row up."""
+
 Action = Literal["kept", "changed", "fell_back", "dropped", "created"]
 
 

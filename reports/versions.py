@@ -6,6 +6,7 @@ from itertools import chain, islice, zip_longest
 from typing import Any
 
 from refinery.checks.faithfulness import Doubt
+from refinery.diagnostics._groups import Group
 from refinery.diagnostics._numbers import Row as Measure
 from refinery.diagnostics._pairs import read_pairs
 from refinery.diagnostics._rows import (
@@ -17,6 +18,7 @@ from refinery.diagnostics._rows import (
     classify_rows,
     list_new_doubts,
     measure_change,
+    measure_cosines,
     measure_rows,
 )
 from refinery.diagnostics._verdicts import read_doubt, read_verdicts
@@ -25,7 +27,7 @@ from refinery.graph.points import PointSteps
 from refinery.graph.row_totals import final_steps
 from refinery.models.encoder import DEFAULT, Encoder, StoredEncoder
 from refinery.plan.changes import Change, list_changes
-from refinery.records import SOURCE
+from refinery.records import JOINED, SOURCE
 from refinery.store import history
 from refinery.store.graphs import StoredPoint, list_versions
 from refinery.store.store import Row, Store
@@ -172,7 +174,7 @@ def read_row_versions(old: StepVersion, new: StepVersion, row_id: str) -> RowVer
 
 
 def _result(path: list[history.Shown]) -> RowResult:
-    if path[-1].reason == "joined":  # an earlier turn, which has gone back into its dialogue
+    if path[-1].reason == JOINED:  # an earlier turn, which has gone back into its dialogue
         path = path[:-1]
     last = path[-1]
     rejecting = next((each for each in reversed(path) if each.is_rejected), None)
@@ -198,14 +200,32 @@ class RowsCompared:
 
 
 def compare_rows(old: StepVersion, new: StepVersion, limit: int) -> RowsCompared:
-    """Compare two versions, and read up to `limit` rows that differ: those newly in doubt, then each kind in turn."""
-    measured, notes = measure_versions([old, new])
+    """Compare two versions, and read up to `limit` rows that differ: those newly in doubt, then each kind in turn.
+    Cosines take long, so `add_cosines` adds them."""
+    measured = [old.measure(None), new.measure(None)]
     found = compare_versions(*measured)
     turns = zip_longest(*(ids[:limit] for kind, ids in found.rows.items() if kind != "same"))
     ids = dict.fromkeys(filter(None, chain(list_new_doubts(*measured), *turns)))
     shown = [read_row_versions(old, new, each) for each in islice(ids, limit)]
     counts = {kind: len(ids) for kind, ids in found.rows.items()}
-    return RowsCompared(new.name, old.label, new.label, find_edits(old, new), found.measures, counts, shown, notes)
+    return RowsCompared(new.name, old.label, new.label, find_edits(old, new), found.measures, counts, shown, [])
+
+
+def add_cosines(compared: RowsCompared, old: StepVersion, new: StepVersion) -> RowsCompared:
+    sides = []
+    try:
+        encoder = Encoder(name_encoder(new.steps))
+        for each in (old, new):
+            pairs = read_pairs(each.store, each.step["fingerprint"])
+            cosines = measure_cosines(pairs, StoredEncoder(encoder, Store(each.store.path)))
+            sides.append(RowMeasures({"cosine": cosines}, {}))
+    except UserError as error:
+        return replace(compared, notes=[f"without cosines: {error}"])
+    before, after = sides
+    paired = measure_change(before, after, "cosine")
+    change = MeasureChange("cosine", before.summarize("cosine"), after.summarize("cosine"), paired)
+    order = list(LABELS)
+    return replace(compared, measures=sorted([*compared.measures, change], key=lambda each: order.index(each.name)))
 
 
 # ---- the points of a matrix
@@ -280,6 +300,25 @@ def tabulate_change(measures: Sequence[MeasureChange], labels: Sequence[str]) ->
         for measure in (each.old, each.new, each.change):
             cells += [word_measure(measure, signed=measure is each.change), f"{measure['n']:,}"]
         lines.append(cells)
+    return lines
+
+
+def tabulate_groups(groups: Sequence[Group]) -> list[list[str]]:
+    """Return the titles, then a line for each group."""
+
+    def word(measure: Measure, places: int, scale: int = 1, unit: str = "") -> str:
+        if measure["value"] is None:
+            return numbers.ABSENT
+        value, low, high = (
+            None if measure[key] is None else numbers.fixed(max(scale * measure[key], 0), places)
+            for key in ("value", "low", "high")
+        )
+        return f"{value}{unit}" + (f" [{low}, {high}]" if low else "")
+
+    lines = [["", "rows", "1 − cosine", "length ratio", "in doubt"]]
+    for each in groups:
+        cells = [word(each.distance, 2), word(each.length, 1), word(each.doubt, 0, 100, "%")]
+        lines.append([each.name, f"{len(each.ids):,}", *cells])
     return lines
 
 

@@ -22,7 +22,7 @@ ORDER = (
     "anchors store",
     "data models",
     "checks",
-    "spec",
+    "spec review",
     "ops",
     "graph",
     "diagnostics plan",

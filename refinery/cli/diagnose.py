@@ -13,13 +13,14 @@ from rich.padding import Padding
 from rich.text import Text
 
 from refinery.cli import options
-from refinery.cli.diagnose_headline import show_headline, show_points
+from refinery.cli.diagnose_headline import show_glance, show_groups, show_headline, show_points
 from refinery.cli.interrupt import interruptible
+from refinery.cli.measuring import measuring
 from refinery.cli.options import Json, Overrides, Point
 from refinery.cli.printing import add, console, echo, fields, print_json
 from refinery.cli.printing import table as columns
 from refinery.cli.progress import Display
-from refinery.diagnostics import REFINED_ONLY, TITLES, all_families, meaning, to_read
+from refinery.diagnostics import REFINED_ONLY, TITLES, all_families, describe_scale, meaning, to_read
 from refinery.diagnostics._rows import RowMeasures
 from refinery.errors import UserError
 from refinery.graph.points import PointSteps, choose_point, have_same_rows, read_points
@@ -79,22 +80,22 @@ def diagnose(
             show_default=False,
         ),
     ] = None,
+    by: Annotated[
+        str, typer.Option("--by", help="Show where the data moved for every value of this column, or every topic.")
+    ] = "",
 ) -> None:
     about_rows = options.row_options(locals())
     if after:
         if steps or sweep or model or set_ or point or test:
             raise UserError(f"{after}: --steps, --sweep, --model, --set, --point and --test do not go with two files")
-        from refinery.recipe.refine.diagnose_files import diagnose_files
-
-        paired = diagnose_files(spec, after, entailment=entailment is not False, **about_rows)
-        return print_json([paired.plain()]) if json else show([paired]) if full else show_headline(paired, [])
+        return _diagnose_files(spec, after, about_rows, entailment=entailment is not False, by=by, full=full, json=json)
     if about_rows or options.holds_rows(spec):
-        if steps or sweep or model or full or set_ or point:
-            raise UserError(f"{spec}: --steps, --sweep, --model, --full, --set and --point need a spec, not rows")
+        if steps or sweep or model or full or set_ or point or by:
+            raise UserError(f"{spec}: --steps, --sweep, --model, --full, --set, --point and --by need a spec, not rows")
         return _diagnose_rows(str(spec), about_rows, json=json)
     store, loaded = stored_spec.opened(spec, set_)
     points = read_points(store, loaded, point)
-    if not (steps or sweep or model or full or have_same_rows(points)):
+    if not (steps or sweep or model or full or by or have_same_rows(points)):
         return _compare_points(store, points, json)
     chosen = choose_point(points)
     if chosen.title and len(points) == 1 and not json:
@@ -104,12 +105,38 @@ def diagnose(
         swept, notes = work.sweep(sweep, steps)
         return print_json([each.plain() for each in swept]) if json else show_sweep(swept, notes)
     pairs = work.pairs(steps)
-    if not (full or json):
-        first = headline_pair(pairs)
-        others = [pair for pair in pairs if pair != first]
-        return show_headline(work.compare(*first, model, rows, max_tokens, entailment=entailment), others)
-    found = [work.compare(*pair, model, rows, max_tokens, entailment=entailment) for pair in pairs]
-    return print_json([each.plain() for each in found]) if json else show(found)
+    first = headline_pair(pairs)
+    if not json:
+        show_glance(work.glance(*first))
+    with measuring("diagnose"):
+        found = [
+            work.compare(*pair, model, rows, max_tokens, entailment=entailment, by=by if pair == first else None)
+            for pair in (pairs if full or json else [first])
+        ]
+    if json:
+        return print_json([each.plain() for each in found])
+    if full:
+        return show(found)
+    return show_headline(found[0], [pair for pair in pairs if pair != first], all_groups=bool(by))
+
+
+def _diagnose_files(
+    before: Path, after: Path, options: dict[str, Any], *, entailment: bool, by: str, full: bool, json: bool
+) -> None:
+    from refinery.recipe.refine.two_files import pair_files
+
+    files = pair_files(before, after, **options)
+    if not json:
+        show_glance(files.glance())
+    with measuring("diagnose"):
+        measured, stored = files.diagnose(entailment=entailment, by=by)
+    if json:
+        return print_json([measured.plain()])
+    if full:
+        show([measured])
+    else:
+        show_headline(measured, [], all_groups=bool(by))
+    return echo(f"next: {stored.command('view')}  (the rows of each topic, under Diagnostics)") if stored else None
 
 
 def _diagnose_rows(path: str, given: dict[str, Any], *, json: bool) -> None:
@@ -131,7 +158,8 @@ def _compare_points(store: Store, points: Sequence[PointSteps], json: bool) -> N
         notes.extend(missing)
         return measured
 
-    compared = compare_points(store, points, name, measure)
+    with measuring("diagnose"):
+        compared = compare_points(store, points, name, measure)
     return print_json(compared) if json else show_points(name, compared, notes)
 
 
@@ -164,10 +192,11 @@ def _show_one(out: Console, found: Measured, first: bool) -> None:
         facts += f", {found.left_out:,} rows of {found.refined} are not in {found.raw}"
     if found.mixed_in:
         facts += f", {found.mixed_in:,} rows of other sources are left out"
-    out.print(Text(head, style="bold"), Text(facts, style="dim"))
+    out.print(Text(f"\n{head}" if first else head, style="bold"), Text(facts, style="dim"))
     rows = {row["name"]: row for row in found.rows}
     for family in sorted({row["family"] for row in found.rows}, key=[*TITLES, *all_families()].index):
         _family(out, family, rows, found.fell_back > 0, first)
+    show_groups(out, found.groupings, all_groups=True)
     for note in found.notes:
         out.print(Text(f"note: {note}", style="dim"))
     out.print()
@@ -193,6 +222,8 @@ def _family(out: Console, family: str, rows: dict[str, Any], apart: bool, read: 
         why = how if rows[name]["value"] is not None else rows[name]["detail"].get("note", how)
         if (read or rows[name]["value"] is None) and not (family == "style"):
             _explain(out, why)
+        if scale := describe_scale(only or rows[name]):
+            _explain(out, scale)
     if family == "style" and read:
         _explain(out, "Above 0: the model will learn to do it more.")
     if empty:

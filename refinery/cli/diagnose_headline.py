@@ -1,5 +1,5 @@
-"""The default output of `refinery diagnose`: the most important measures, bad ones first; for a matrix, a table of its
-points.
+"""The default output of `refinery diagnose`: the quick measures, then the most important others, bad ones first, and
+where the data moved; for a matrix, a table of its points.
 
 A measure is bad if its whole 95% interval lies on the wrong side of a bound, good if it lies on the right side, and
 otherwise open. The bounds are conventions, loose enough that a bad measure is worth reading rows for.
@@ -14,15 +14,17 @@ from rich.console import Console
 from rich.text import Text
 
 from refinery.cli.printing import console, fields, print_wide_table
-from refinery.diagnostics import REFINED_ONLY, meaning
+from refinery.diagnostics import REFINED_ONLY, describe_scale, meaning
+from refinery.diagnostics._groups import Grouping
+from refinery.diagnostics.faithfulness import describe_sample
 from refinery.pipeline.diagnose import Measured
 from refinery.store.store import Row
 from reports import numbers as table
-from reports.versions import MEASURED, PointMeasures, tabulate_points
+from reports.versions import MEASURED, PointMeasures, tabulate_groups, tabulate_points
 
 WIDTH = 80
 VALUE, COUNT = 24, 8
-MOST = 13
+MOST = 11
 """Measures shown; each takes two lines."""
 LABEL = 30
 """Longer labels of points are listed above their table."""
@@ -58,6 +60,7 @@ class Bounds:
 
 
 FAITHFULNESS = (
+    Bounds("sample_wrong", "A person found wrong rows in a random sample.", "", above=0),
     Bounds("graded_low", "Answers that their judges failed are delivered.", "", above=0),
     Bounds("doubtful", "Numbers, names or negation differ from the reference's.", "", above=0),
     Bounds("not_entailed", "Sentences were added, dropped or contradicted; some will be false alarms.", "", above=0),
@@ -65,10 +68,19 @@ FAITHFULNESS = (
     Bounds("checked", "", ""),
 )
 """They come first. One doubtful row is enough for a flag."""
-ALWAYS = ("fell_back", "cosine_mean", "words_ratio", "mmd2")
+ALWAYS = ("fell_back", "cosine_mean", "mmd2", "human_wins", "model_wins")
 """Shown however many others there are."""
+GROUPS, GROUPINGS = 5, 3
+"""Shown unless all are asked for."""
 DOUBTS = 2
 """Doubtful sentences shown."""
+
+QUICK = (
+    Bounds("words_ratio", "Responses differ in length.", "Responses have about the same length.", below=0.6, above=1.6),
+    Bounds("identical", "Most answers are as they were.", "Most answers were rewritten.", above=0.5),
+    Bounds("rouge_l", "", "1 same words in the same order, 0 none in common."),
+)
+"""The first screen."""
 
 LOOKS = (
     Bounds(
@@ -98,14 +110,6 @@ LOOKS = (
         "cosine_mean", "The meaning moved far.", "The subject is the same; a cosine sees no changed fact.", below=0.7
     ),
     Bounds("mmd2", "", "Embedding divergence: 0 if both sets of answers are spread alike."),
-    Bounds("identical", "Most answers are as they were.", "Most answers were rewritten.", above=0.5),
-    Bounds(
-        "words_ratio",
-        "Responses differ in length.",
-        "Responses have about the same length.",
-        below=0.6,
-        above=1.6,
-    ),
     Bounds(
         "openings_refined",
         "Answers begin alike: a template.",
@@ -140,12 +144,19 @@ LOOKS = (
 )
 
 
-def show_headline(found: Measured, others: Sequence[tuple[str, str]]) -> None:
-    """`others`: comparisons that --full shows besides."""
+def show_glance(found: Measured) -> None:
     out = console(WIDTH)
-    facts = f"{table.counted(found.pairs, 'pair')}, {found.fell_back:,} fell back"
+    facts = table.counted(found.pairs, "pair")
+    facts += f", {found.fell_back:,} fell back" if found.fell_back else ""
     facts += f", {found.mixed_in:,} rows mixed in left out" if found.mixed_in else ""
     out.print(Text(f"{found.raw} → {found.refined}", style="bold"), Text(facts, style="dim"))
+    for look, row, state in _seen(found, QUICK):
+        _line(out, look, row, state)
+
+
+def show_headline(found: Measured, others: Sequence[tuple[str, str]], *, all_groups: bool = False) -> None:
+    """Print what follows `show_glance`. `others`: comparisons that --full shows besides."""
+    out = console(WIDTH)
     is_in_doubt, lines = _show_faithfulness(out, found)
     seen = sorted(_seen(found, LOOKS), key=lambda one: ("bad", "open", "good").index(one[2]))
     ahead = False
@@ -163,7 +174,23 @@ def show_headline(found: Measured, others: Sequence[tuple[str, str]]) -> None:
         _line(out, look, row, state)
     if not seen:
         out.print("no rows to measure" if not found.pairs else "nothing could be measured")
+    show_groups(out, found.groupings, all_groups=all_groups)
     _foot(out, found, others)
+
+
+def show_groups(out: Console, groupings: Sequence[Grouping], *, all_groups: bool) -> None:
+    for grouping in groupings if all_groups else groupings[:GROUPINGS]:
+        shown = grouping.groups if all_groups else grouping.groups[:GROUPS]
+        part = f", {len(shown)} of {len(grouping.groups)}" if len(shown) < len(grouping.groups) else ""
+        out.print(Text(f"\nWhere it moved most, by {grouping.by}{part}", style="bold"))
+        title, *lines = tabulate_groups(shown)
+        for name, rows, *cells in (title, *lines):
+            label = Text(name)
+            label.truncate(WIDTH - 57, overflow="ellipsis", pad=True)
+            numbers = f"{rows:>6}{cells[0]:>19}{cells[1]:>17}{cells[2]:>15}"
+            out.print(label + Text(numbers), style="dim" if rows == title[1] else "")
+    if groupings and not all_groups:
+        out.print(Text(f"    --by NAME shows all of one: {', '.join(each.by for each in groupings)}", style="dim"))
 
 
 def _show_faithfulness(out: Console, found: Measured) -> tuple[bool, int]:
@@ -220,7 +247,8 @@ def _seen(found: Measured, looks: Sequence[Bounds]) -> Iterator[tuple[Bounds, Ro
                 continue
             only = rows.get(name + REFINED_ONLY) if found.fell_back and look.name != "identical" else None
             row = only or rows[name]
-            if row["value"] is not None and not (row["family"] == "style" and row["value"] == 0):
+            is_nothing = row["value"] == 0 and (row["family"] == "style" or look.name == "fell_back")
+            if row["value"] is not None and not is_nothing:
                 yield look, row, look.state(row, rows)
 
 
@@ -238,7 +266,12 @@ def _line(out: Console, look: Bounds, row: Row, state: State) -> None:
     values = f"{value + ends:>{VALUE}}{'n ' + format(row['n'], ','):>{COUNT}}"
     out.print(Text(f"{head}{label:<{room}}{values}", style="red" if state == "bad" else ""))
     said = {"bad": look.bad, "good": look.good, "open": how}[state]
-    out.print(Text("    " + textwrap.shorten(said, WIDTH - 4, placeholder="…"), style="dim"))
+    if look.name == "sample_wrong":
+        said = describe_sample(row)
+    elif state == "bad" and row["family"] == "style":  # two decimals may hide the change
+        said = f"{said.removesuffix('.')}: {round(row['value'] * row['n']):,} more."
+    for line in textwrap.wrap(f"{said} {describe_scale(row)}", WIDTH - 4):
+        out.print(Text(f"    {line}", style="dim"))
 
 
 def _number(value: float) -> str:

@@ -14,6 +14,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
+from refinery.cli.measuring import measuring
 from refinery.cli.options import Json, Overrides, Point, SpecPath, holds_rows
 from refinery.cli.printing import add, console, echo, fields, number, print_json, table
 from refinery.errors import UserError, check_known
@@ -213,10 +214,13 @@ def diff(
     then = _find_version("old", (before if new else after).store_path, known, name)
     versions = _pair_versions(then, now, chosen.id, against, is_alone=new is None)
     if json:
-        return print_json(asdict(found) | ({"rows": asdict(_compare_rows(*versions, rows))} if versions else {}))
+        compared = versions and _add_cosines(_compare_rows(*versions, rows), *versions)
+        return print_json(asdict(found) | ({"rows": asdict(compared)} if compared else {}))
     _print_diff(found, title)
     if versions:
-        _print_rows(_compare_rows(*versions, rows), with_edits=not found.changes or against is not None)
+        compared = _compare_rows(*versions, rows)
+        _print_rows(compared, with_edits=not found.changes or against is not None)
+        _print_cosines(_add_cosines(compared, *versions))
     elif then and not now:
         console().print(f"Once {name} has run, this command also compares its old and new rows.", style="dim")
 
@@ -256,7 +260,27 @@ def _pair_versions(
 def _compare_rows(old: "StepVersion", new: "StepVersion", rows: int) -> "RowsCompared":
     from reports.versions import compare_rows
 
-    return compare_rows(old, new, rows)
+    with measuring("diff"):
+        return compare_rows(old, new, rows)
+
+
+def _add_cosines(compared: "RowsCompared", old: "StepVersion", new: "StepVersion") -> "RowsCompared":
+    from reports.versions import add_cosines
+
+    with measuring("diff"):
+        return add_cosines(compared, old, new)
+
+
+def _print_cosines(found: "RowsCompared") -> None:
+    from refinery.cli.diagnose_headline import print_measures
+    from reports.versions import tabulate_change
+
+    out = console()
+    out.print()
+    if cosines := [each for each in found.measures if each.name == "cosine"]:
+        print_measures(out, tabulate_change(cosines, [found.old, found.new]), labels=1)
+    for note in found.notes:
+        out.print(f"note: {note}", style="dim")
 
 
 def _print_rows(found: "RowsCompared", *, with_edits: bool) -> None:
@@ -269,8 +293,7 @@ def _print_rows(found: "RowsCompared", *, with_edits: bool) -> None:
         _print_change(out.print, change)
     out.print()
     print_measures(out, versions.tabulate_change(found.measures, [found.old, found.new]), labels=1)
-    for line in (f"{versions.MEASURED} {versions.PAIRED}", *(f"note: {note}" for note in found.notes)):
-        out.print(line, style="dim")
+    out.print(f"{versions.MEASURED} {versions.PAIRED}", style="dim")
     out.print(f"\n{versions.word_kinds(found.counts)}")
     for row in found.shown:
         texts: list[tuple[str, str | None]] = [("question", row.question), ("reference", row.reference)]

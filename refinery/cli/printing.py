@@ -1,6 +1,5 @@
 """Output of the read-only commands: tables that fit 80 columns, and JSON alone on stdout under --json."""
 
-import json
 import re
 import sys
 from collections.abc import Iterable, Sequence
@@ -132,26 +131,11 @@ def since(started: datetime, finished: datetime | None) -> str:
 
 
 def score_words(scores: dict[str, Any], wide: int = 400) -> str | None:
-    """Scores on one line, long ones cut: "cosine 0.83, winner 0"."""
-    words = []
-    for name, value in scores.items():
-        if value in ({}, []) or (name == "winner" and value is None):  # the action says that none passed
-            continue
-        if isinstance(value, float):
-            value = f"{value:.4g}"
-        elif isinstance(value, list | dict):
-            value = json.dumps(_rounded(value), ensure_ascii=False)
-        words.append(f"{name} {'none' if value is None else value}")
-    text = ", ".join(words)
+    """Scores on one line, long ones cut: "cosine 0.83; draft 2 was taken"."""
+    from reports.scores import describe_scores
+
+    text = "; ".join(describe_scores(scores))
     return (text if len(text) <= wide else text[: wide - 4] + " ...") or None
-
-
-def _rounded(value: Any) -> Any:
-    if isinstance(value, float):
-        return float(f"{value:.4g}")
-    if isinstance(value, dict):
-        return {key: _rounded(item) for key, item in value.items()}
-    return [_rounded(item) for item in value] if isinstance(value, list) else value
 
 
 def step_names(spec: Spec | None) -> list[str]:

@@ -13,7 +13,7 @@ from refinery.cli.progress import Display, spinner
 from refinery.pipeline import retry as retrying
 from refinery.pipeline.progress import to_stderr
 from refinery.pipeline.run import NotDelivered
-from refinery.pipeline.run import run as run_pipeline
+from refinery.recipe.refine.renew import run as run_pipeline
 from refinery.recipe.spec_file import warn_of_changed_rows
 from refinery.spec.load import load_spec, resolve_rest
 from refinery.spec.spec import Spec
@@ -196,7 +196,7 @@ def _print_questions(written: "QuestionsFile") -> None:
     first, *lines = describe_questions(written)
     out.print(f"\n{first}", style="bold", soft_wrap=True)
     lines.append("Some wrong pairs pass the checks, so read them.")
-    echo("\n".join([*lines, f"next: {written.spec.command('view')}  (every pair beside its source)"]))
+    echo("\n".join([*lines, f"next: {written.spec.command('view')}  (read and correct the pairs)"]))
 
 
 def _print_refined(refined: "RefinedFile") -> None:
@@ -211,7 +211,7 @@ def _print_refined(refined: "RefinedFile") -> None:
     if refined.reasons:
         reasons = (f"{reason} {n:,}{GLOSSES.get(reason, '')}" for reason, n in refined.reasons.items())
         lines.insert(0, "not refined: " + ", ".join(reasons))
-    echo("\n".join([*lines, f"next: {refined.spec.command('view')}  (every row, before and after)"]))
+    echo("\n".join([*lines, f"next: {refined.spec.command('view')}  (read and correct the rows)"]))
 
 
 def repair(

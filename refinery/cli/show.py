@@ -11,6 +11,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from refinery.cli import options
 from refinery.cli.interrupt import ending_with, prompt_exit
 from refinery.cli.options import Json, Overrides, OverridesOfAll, Point, SpecOrStore, SpecPath
 from refinery.cli.printing import add, console, fields, funnel_table, number, print_json, score_words, table
@@ -203,16 +204,25 @@ def print_row(out: Console, row: Shown, cost: Sequence[Row] = (), *, history: bo
 
 
 def view(
-    specs: Annotated[list[Path], typer.Argument(help="Specs, run folders or .duckdb stores.", show_default=False)],
+    specs: Annotated[
+        list[Path],
+        typer.Argument(help="Specs, run folders or .duckdb stores; or two files of rows.", show_default=False),
+    ],
     port: Annotated[int, typer.Option("--port", min=0, max=65535, help="Port to listen on; 0 picks a free one.")] = 0,
     browser: Annotated[bool, typer.Option("--browser/--no-browser", help="Open the page.")] = True,
     set_: OverridesOfAll = [],  # noqa: B006
     point: Point = "",
+    prompt_column: options.PromptColumn = None,
+    answer_column: options.AnswerColumn = None,
+    prompt: options.PromptTemplate = None,
+    answer: options.AnswerTemplate = None,
 ) -> None:
+    about_rows = options.row_options(locals())
     from refinery.pipeline.view import seen  # item comparison and maps, which printing does not need
+    from refinery.recipe.refine.verbs import store_given_files
     from reports.view.server import Views
 
-    views = Views([seen(path, set_, point) for path in specs], port)
+    views = Views([seen(each, set_, point) for each in store_given_files(specs, **about_rows)], port)
     typer.echo(f"{views.address}\nreachable from this machine only; Ctrl-C ends")
     views.serve(browser=browser)
     typer.echo()

@@ -7,14 +7,19 @@ LIBRARIES it uses from the extra `diagnose`, `MEANINGS` (measure name -> label, 
 
 Tools: encoder (sentence vectors), tokenizer, own (the base model's unaided answers), likelihoods (of both sides under
 the base model), reference (how answers are compared), gates (what filters decided), labels (who preferred what),
-verdicts (what steps found of the delivered texts), entailment (a cross-encoder).
+verdicts (what steps found of the delivered texts), entailment (a cross-encoder), sample (which rows of a random sample
+a person found wrong).
 """
 
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from refinery.diagnostics._numbers import Row, missing_extra
+import numpy as np
+
+from refinery.diagnostics._numbers import Row, missing_extra, share_row
 from refinery.diagnostics._pairs import RAW, Pairs, read_pairs
+from refinery.diagnostics._progress import listening as listening
+from refinery.diagnostics._progress import tell as tell
 from refinery.errors import UserError
 from refinery.spec.catalog import module, names
 from refinery.store.store import Store
@@ -36,6 +41,9 @@ TITLES = {
     "preference": "Preference",
 }
 """Each family's title, in display order."""
+
+GLANCED = 5000
+"""Pairs whose words are counted for the first screen."""
 
 AFTER_REFINE = ("embedding", "length", "ngram")
 """The families that a run computes automatically for every step; `refinery diagnose` computes all."""
@@ -67,7 +75,8 @@ def run(
     pairs = pairs or read_pairs(store, fingerprint, against)
     stored = {row["family"]: row["detail"].get("by") for row in store.diagnostics(fingerprint, against)}
     given = {name: tool for name, tool in tools.items() if tool is not None}
-    for name in families:
+    for number, name in enumerate(families):
+        tell("measures", number, len(families))
         family = module(PACKAGE, name)
         if not all(key in given for key in family.NEEDS):
             continue
@@ -76,17 +85,18 @@ def run(
         by |= {"libraries": [each for each in family.LIBRARIES if not missing_extra(each)]} if family.LIBRARIES else {}
         if not _stands(stored.get(name), by):
             store.add_diagnostics(fingerprint, _both_subsets(family.measure, pairs, own, by), against)
+    tell("measures", len(families), len(families))
     return store.diagnostics(fingerprint, against)
 
 
-def measure_pairs(pairs: Pairs, **tools: Any) -> list[Row]:
-    """Return the rows of every family whose tools are given, for pairs that no store holds."""
-    given, rows = {name: tool for name, tool in tools.items() if tool is not None}, []
-    for family in (module(PACKAGE, name) for name in all_families()):
-        if all(key in given for key in family.NEEDS):
-            own = {key: given[key] for key in (*family.NEEDS, *family.USES) if key in given}
-            rows += _both_subsets(family.measure, pairs, own, {})
-    return rows
+def glance(pairs: Pairs) -> list[Row]:
+    """Return a few measures of length and wording, as their families define them, within a second."""
+    from refinery.diagnostics import length, ngram
+
+    refined = pairs.refined_only()
+    same = np.array([pair.raw == pair.refined for pair in pairs], dtype=bool)
+    rows = [share_row("ngram", "identical", same), length.measure_word_ratio(refined.sample(GLANCED))]
+    return [*rows, ngram.measure_rouge(refined.sample(GLANCED // 10))]
 
 
 def all_families() -> list[str]:
@@ -106,6 +116,17 @@ def meaning(family: str, name: str) -> tuple[str, str] | None:
     known = module(PACKAGE, family).MEANINGS
     base = name.removesuffix(REFINED_ONLY)
     return known.get(base) or known.get(base.split(":")[0])
+
+
+def describe_scale(row: Mapping[str, Any]) -> str:
+    """Return what a measure without a natural scale can be held against; "" for another."""
+    scales = {
+        "halves": "two random halves of the references",
+        "subjects": "halves on different subjects",
+        "unrelated": "answers to different questions",
+    }
+    known = [f"{row['detail'][key]:.3f} for {words}" for key, words in scales.items() if key in row["detail"]]
+    return f"Scale: {', '.join(known)}.".replace("-0.000", "0.000") if known else ""
 
 
 def to_read(rows: Mapping[str, Mapping[str, Any]], family: str) -> tuple[list[str], list[str]]:

@@ -45,12 +45,13 @@ class Reference:
 
 
 def reference_of(steps: Sequence[Row], spec: Spec | None) -> Reference | None:
-    """Return how the graph's answers are checked: by its first check_answer step, else like validation answers."""
+    """Return how the graph's answers are checked: by its first check_answer step, else like validation answers.
+    None if no rule marks those, as for prose."""
     for step in steps:
         if step["op"] == "check_answer" and (check := Check.of_params(step["params"])):
             return Reference(check, step["params"]["of"])
     select = spec.train.select if spec and spec.train else None
-    return Reference(Check(select.check), select.of or "{{ answer }}") if select else None
+    return Reference(Check(select.check), select.of or "{{ answer }}") if select and select.by == "check" else None
 
 
 @dataclass(frozen=True)

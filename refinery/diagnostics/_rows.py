@@ -12,7 +12,8 @@ import numpy as np
 
 from refinery.diagnostics import embedding, faithfulness, ngram
 from refinery.diagnostics._numbers import Row, fraction_row, mean_row
-from refinery.diagnostics._pairs import Pair, Pairs
+from refinery.diagnostics._pairs import Pairs
+from refinery.diagnostics._progress import encode_texts
 from refinery.diagnostics._verdicts import Verdicts
 from refinery.text.words import count, overlap, rouge_l, words
 
@@ -65,19 +66,18 @@ def measure_rows(pairs: Pairs, encoder: Any = None, verdicts: Verdicts | None = 
             if not np.isnan(value):
                 values[name][pair.id] = float(value)
     verdicts, changed = verdicts or Verdicts(), faithfulness.sample_changed(pairs)
-    values["doubtful"] = {
-        pair.id: float(pair.id in verdicts.graded_low or verdicts.find_doubt(pair) is not None) for pair in changed
-    }
+    values["doubtful"] = {pair.id: float(verdicts.is_doubtful(pair)) for pair in changed}
     if grades := {pair.id: verdicts.grades[pair.id] for pair in changed if pair.id in verdicts.grades}:
         values["grade"] = grades
     if encoder is not None:
-        values["cosine"] = _measure_cosines(refined.sample(embedding.LIMIT), encoder)
+        values["cosine"] = measure_cosines(pairs, encoder)
     return RowMeasures(values, texts)
 
 
-def _measure_cosines(pairs: list[Pair], encoder: Any) -> Values:
-    texts = list(dict.fromkeys(text for pair in pairs if pair.raw != pair.refined for text in (pair.raw, pair.refined)))
-    vectors = dict(zip(texts, np.asarray(encoder.encode(texts), dtype=np.float64), strict=True)) if texts else {}
+def measure_cosines(whole: Pairs, encoder: Any) -> Values:
+    pairs = whole.refined_only().sample(embedding.LIMIT)
+    differing = [pair for pair in pairs if pair.raw != pair.refined]
+    vectors = encode_texts(encoder, [text for pair in differing for text in (pair.raw, pair.refined)])
     cosines: Values = {}
     for pair in pairs:
         if pair.raw == pair.refined:

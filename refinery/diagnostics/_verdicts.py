@@ -2,12 +2,14 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any
 
-from refinery.checks.faithfulness import Doubt, check_rules
+from refinery.checks.faithfulness import Checked, Doubt, Texts, check_rules
 from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.graph.row_totals import origins
 from refinery.records import digest
+from refinery.review.applying import OP, REASONS
 from refinery.store.history import Shown
 from refinery.store.outcomes import outcome
 from refinery.store.store import Store
@@ -35,18 +37,34 @@ class Verdicts:
 
     def find_doubt(self, pair: Pair) -> Doubt | None:
         """A model that has read the text knows better than the rules."""
-        return None if pair.id in self.checked or pair.raw == pair.refined else check_rules(pair.texts).doubt
+        return None if pair.id in self.checked or pair.raw == pair.refined else read_by_rules(pair.texts).doubt
+
+    def is_doubtful(self, pair: Pair) -> bool:
+        return pair.id in self.graded_low or self.find_doubt(pair) is not None
+
+
+@lru_cache(2 * LIMIT)
+def read_by_rules(texts: Texts) -> Checked:
+    """Several measures ask about the same rows."""
+    return check_rules(texts)
 
 
 def read_verdicts(store: Store, step: str, pairs: Pairs) -> Verdicts:
     """Return those of the measured sample of a step's rows."""
-    return _read_verdicts(store, step, pairs.refined_only().sample(LIMIT))
+    return read_row_verdicts(store, step, pairs.refined_only().sample(LIMIT))
 
 
-def _read_verdicts(store: Store, step: str, pairs: Sequence[Pair]) -> Verdicts:
+def read_row_verdicts(store: Store, step: str, pairs: Sequence[Pair]) -> Verdicts:
     verdicts, delivered = Verdicts(), {pair.id: pair.refined for pair in pairs}
     for fingerprint in reversed(origins(store, step).chain):
-        if (op := (store.step(fingerprint) or {}).get("op")) not in JUDGING:
+        op = (store.step(fingerprint) or {}).get("op")
+        if op == OP:  # no check doubts a person's text
+            rows = store.picked("outcomes", "example_id", list(delivered), "step = ?", fingerprint)
+            decided = {row["example_id"] for row in rows if row["reason"] in REASONS}
+            verdicts.checked |= decided
+            verdicts.graded_low -= decided
+            verdicts.grades = {row_id: grade for row_id, grade in verdicts.grades.items() if row_id not in decided}
+        if op not in JUDGING:
             continue
         for row in store.picked("outcomes", "example_id", list(delivered), "step = ? AND NOT fell_back", fingerprint):
             row_id, scores = row["example_id"], row["scores"] or {}
@@ -79,6 +97,8 @@ def _read_grade(op: str, scores: Mapping[str, Any]) -> tuple[float, bool] | None
 
 def read_doubt(store: Store, step: str, path: Sequence[Shown]) -> Doubt | None:
     """Return the doubt for which a step on a row's `path` rejected its text; else that about the response of `step`."""
+    if path and path[-1].reason in REASONS:
+        return None
     for shown in reversed(path):
         stored = (shown.scores.get("doubts") or [shown.scores.get("doubt")])[0]
         if shown.op in JUDGING and shown.action in ("fell_back", "dropped") and stored:
@@ -90,6 +110,6 @@ def read_doubt(store: Store, step: str, path: Sequence[Shown]) -> Doubt | None:
     if row is None:
         return None
     pair = Pair(row.id, row.answer, row.response, row.answer, row.fell_back, row.question, row.conversation)
-    verdicts = _read_verdicts(store, step, [pair])
+    verdicts = read_row_verdicts(store, step, [pair])
     grade = f"{verdicts.grades.get(row.id, 0):.2f}"
     return verdicts.find_doubt(pair) or (Doubt("graded_low", "changed", "", grade) if verdicts.graded_low else None)

@@ -6,7 +6,6 @@ compute. The viewer computes those that the store lacks in memory, so its cosine
 """
 
 import math
-from collections.abc import Callable, Sequence
 from typing import Any
 
 import numpy as np
@@ -23,8 +22,9 @@ from refinery.diagnostics._numbers import (
     row,
 )
 from refinery.diagnostics._pairs import Pair, Pairs
+from refinery.diagnostics._progress import encode_texts
 
-VERSION = 3
+VERSION = 4
 NEEDS, USES, LIBRARIES = ("encoder",), ("own",), ()
 
 MEANINGS: Meanings = {
@@ -34,7 +34,7 @@ MEANINGS: Meanings = {
     "cosine_p95": ("cosine, 95th percentile", "Near 1: the step left these answers almost alone."),
     "centroid_shift": ("cosine distance of the two mean vectors", "A small p: the whole set moved, not just rows."),
     "mmd2": ("squared maximum mean discrepancy (MMD²)", "0 same distribution; p says if more than chance."),
-    "frechet": ("Fréchet distance of the embeddings", "No p; --json has its chance level (`exchanged`)."),
+    "frechet": ("Fréchet distance of the embeddings", "It is above 0 by chance alone; see its scale."),
     "map": ("the two sets on their first two axes, share shown", "Of all spread, what the map of the two sets shows."),
     "own_mmd2_raw": ("MMD² of references and the model's own", "How far references are from the model's own."),
     "own_mmd2_refined": ("MMD² of responses and the model's own", "Smaller than the references': closer to its style."),
@@ -47,6 +47,8 @@ LIMIT = 2000
 """Maximum pairs encoded and compared, sampled at random: two cores encode 46 to 78 100-word answers per second."""
 
 FRECHET_EXCHANGES = 5
+MIN_HALF = 4
+"""Rows in each half of the references, for a scale."""
 
 POINTS = 300
 """Pairs on the map."""
@@ -67,10 +69,11 @@ def measure(pairs: Pairs, *, encoder: Any, own: Any = None, seed: int = 0) -> li
     chosen = pairs.sample(LIMIT, seed)
     differing = [pair for pair in chosen if pair.raw != pair.refined]
     same = sum(pair.raw == pair.refined and bool(pair.raw.strip()) for pair in chosen)
-    x, y, _ = _vectors([p.raw for p in differing], [p.refined for p in differing], encode=encoder.encode)
+    x, y, _ = _vectors([p.raw for p in differing], [p.refined for p in differing], encoder=encoder)
     rows = _cosines(np.concatenate([np.sum(x * y, axis=1), np.ones(same)]), empty=len(chosen) - len(x) - same)
     if differing or not same:
         rows += [_centroid_shift(x, y, seed), _mmd2(x, y, seed), _frechet(x, y, seed), _map(x, y)]
+        _add_scales(rows, x, y, seed)
     else:
         note = "every answer is identical on both sides"
         rows += [row("embedding", name, 0.0, same, p=1.0, note=note) for name in ("centroid_shift", "mmd2")]
@@ -78,10 +81,30 @@ def measure(pairs: Pairs, *, encoder: Any, own: Any = None, seed: int = 0) -> li
     return rows if own is None else [*rows, *_own(chosen, own, encoder, seed)]
 
 
+def _add_scales(rows: list[Row], x: np.ndarray, y: np.ndarray, seed: int) -> None:
+    """Add to each measure's detail what it gives for sets whose difference is known: `halves`, two random halves of
+    the references; `subjects`, their halves along the axis on which they differ most; and for a cosine `unrelated`,
+    answers to different questions."""
+    half = len(x) // 2
+    if half < MIN_HALF:
+        return
+    shuffled = np.random.default_rng(seed).permutation(len(x))
+    centred = x - x.mean(0)
+    by_subject = np.argsort(centred @ np.linalg.eigh(centred.T @ centred)[1][:, -1], kind="stable")
+    details = {each["name"]: each["detail"] for each in rows}
+    details["cosine_mean"]["unrelated"] = float(np.sum(x[shuffled] * y[np.roll(shuffled, 1)], axis=1).mean())
+    for scale, order in (("halves", shuffled), ("subjects", by_subject)):
+        one, other = x[order[:half]], x[order[half : 2 * half]]
+        details["centroid_shift"][scale] = _centroid_shift(one, other, seed)["value"]
+        details["mmd2"][scale] = _mmd2(one, other, seed)["value"]
+        if "exchanged" in details["frechet"]:
+            details["frechet"][scale] = _frechet_distance(one, other)
+
+
 def _own(chosen: list[Pair], own: Any, encoder: Any, seed: int) -> list[Row]:
     asked = [pair for pair in chosen if pair.id in own.texts]
     texts = [own.texts[pair.id] for pair in asked]
-    x, y, z, empty = _vectors([p.raw for p in asked], [p.refined for p in asked], texts, encode=encoder.encode)
+    x, y, z, empty = _vectors([p.raw for p in asked], [p.refined for p in asked], texts, encoder=encoder)
     rows = []
     for side, vectors in (("raw", x), ("refined", y)):
         rows.append({**_mmd2(vectors, z, seed), "name": f"own_mmd2_{side}"})
@@ -105,14 +128,12 @@ def _map(x: np.ndarray, y: np.ndarray) -> Row:
     return row("embedding", "map", share, n, points=np.hstack([at[:n], at[n:]]).tolist())
 
 
-def _vectors(*sides: list[str], encode: Callable[[Sequence[str]], np.ndarray]) -> Any:
+def _vectors(*sides: list[str], encoder: Any) -> Any:
     """Return (n, d) float64 for each side, without rows that have a zero vector, and the number of such rows."""
     if not sides[0]:
         return *(np.zeros((0, 1)) for _ in sides), 0
-    distinct = list(dict.fromkeys(text for side in sides for text in side))
-    at = {text: i for i, text in enumerate(distinct)}
-    vectors = np.asarray(encode(distinct), dtype=np.float64)
-    found = [vectors[[at[text] for text in side]] for side in sides]
+    vectors = encode_texts(encoder, [text for side in sides for text in side])
+    found = [np.array([vectors[text] for text in side]) for side in sides]
     full = np.logical_and.reduce([v.any(axis=1) for v in found])
     return *(v[full] for v in found), int((~full).sum())
 

@@ -2,13 +2,16 @@
 
 import textwrap
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
 
 import numpy as np
 
-from refinery.checks.faithfulness import CHECK_VERSION, Doubt, are_english, check_entailment, check_rules
+from refinery.checks.faithfulness import CHECK_VERSION, Doubt, are_english, check_entailment
 from refinery.diagnostics._numbers import Meanings, Row, fraction_row, share_row
 from refinery.diagnostics._pairs import Pair, Pairs
-from refinery.diagnostics._verdicts import LIMIT, Verdicts
+from refinery.diagnostics._progress import tell
+from refinery.diagnostics._verdicts import LIMIT, Verdicts, read_by_rules
 from refinery.errors import UserError
 from refinery.models import event_loop
 from refinery.models.local.entailment import EntailmentModel, TextPair
@@ -16,7 +19,7 @@ from refinery.records import digest
 from refinery.store.store import Store
 
 VERSION = 3 + CHECK_VERSION
-NEEDS, USES, LIBRARIES = (), ("verdicts", "entailment"), ()
+NEEDS, USES, LIBRARIES = (), ("verdicts", "entailment", "sample"), ()
 
 FAMILY = "faithfulness"
 ENTAILMENT_LIMIT = 100
@@ -25,6 +28,7 @@ LISTED = 20
 """Doubts in a measure's detail."""
 
 MEANINGS: Meanings = {
+    "sample_wrong": ("delivered rows that are wrong, by review", "Of a random sample, before its corrections."),
     "graded_low": ("answers that their judges failed", "A grade of 0, or below 0.5 from a model."),
     "doubtful": ("changed answers that a rule doubts", "Rules see numbers, names and negation, and no other fact."),
     "not_entailed": ("of the others, doubted by entailment", "It doubts some right answers, and most long ones."),
@@ -37,11 +41,29 @@ def sample_changed(pairs: Pairs) -> list[Pair]:
     return [pair for pair in pairs.refined_only().sample(LIMIT) if pair.raw != pair.refined]
 
 
-def measure(pairs: Pairs, *, verdicts: Verdicts | None = None, entailment: EntailmentModel | None = None) -> list[Row]:
+@dataclass(frozen=True)
+class ReviewedSample:
+    marks: Mapping[str, bool]
+    """Whether each row was wrong, by its id (refinery/review/sample.py)."""
+
+    @property
+    def identity(self) -> str:
+        return digest(self.marks)
+
+
+def measure(
+    pairs: Pairs,
+    *,
+    verdicts: Verdicts | None = None,
+    entailment: EntailmentModel | None = None,
+    sample: ReviewedSample | None = None,
+) -> list[Row]:
     """Rows of the family "faithfulness", over the answers that differ. A share of doubts lists the first of them under
     `detail["doubts"]`. graded_low and grade need a judge, checked a step, and not_entailed the cross-encoder."""
     changed, known = sample_changed(pairs), verdicts or Verdicts()
     rows = [_count_doubts("doubtful", changed, {pair.id: known.find_doubt(pair) for pair in changed})]
+    if sample and sample.marks:
+        rows.append(measure_sample(sample.marks))
     if graded := [pair for pair in changed if pair.id in known.grades]:
         low = {each: Doubt("graded_low", "changed", "", f"{known.grades[each]:.2f}") for each in known.graded_low}
         rows.append(_count_doubts("graded_low", graded, low))
@@ -52,6 +74,15 @@ def measure(pairs: Pairs, *, verdicts: Verdicts | None = None, entailment: Entai
         unread = [pair for pair in _list_unread(changed, known) if are_english(pair.texts)][:ENTAILMENT_LIMIT]
         rows.append(_count_doubts("not_entailed", unread, event_loop.run(_read_all(unread, entailment))))
     return rows
+
+
+def measure_sample(marks: Mapping[str, bool]) -> Row:
+    return share_row(FAMILY, "sample_wrong", np.array(list(marks.values()), dtype=bool))
+
+
+def describe_sample(row: Mapping[str, Any]) -> str:
+    value, low, high = (f"{100 * row[key]:.0f}" for key in ("value", "low", "high"))
+    return f"Of the delivered rows, {value}% [{low}, {high}] are wrong, by a random sample of {row['n']:,} in review."
 
 
 def open_entailment(
@@ -71,7 +102,7 @@ def open_entailment(
 def _list_unread(changed: Sequence[Pair], verdicts: Verdicts) -> list[Pair]:
     """The changed answers on which neither a step nor a rule has decided, in the order of their ids' digests."""
     unchecked = sorted((pair for pair in changed if pair.id not in verdicts.checked), key=_shuffle)
-    return [pair for pair in unchecked if (ruled := check_rules(pair.texts)).by == "rules" and not ruled.doubt]
+    return [pair for pair in unchecked if (ruled := read_by_rules(pair.texts)).by == "rules" and not ruled.doubt]
 
 
 def _shuffle(pair: Pair) -> str:
@@ -82,7 +113,11 @@ async def _read_all(pairs: Sequence[Pair], model: EntailmentModel) -> dict[str, 
     async def predict(texts: list[TextPair]) -> np.ndarray:
         return model.predict(texts)
 
-    return {pair.id: (await check_entailment(pair.texts, [predict])).doubt for pair in pairs}
+    doubts = {}
+    for pair in pairs:
+        doubts[pair.id] = (await check_entailment(pair.texts, [predict])).doubt
+        tell("entailment", len(doubts), len(pairs))
+    return doubts
 
 
 def _count_doubts(name: str, pairs: Sequence[Pair], doubts: Mapping[str, Doubt | None]) -> Row:

@@ -5,12 +5,13 @@ there are none.
 """
 
 import math
+from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
 
 from refinery.diagnostics._numbers import Interval, Meanings, Row, histogram, mean_row, row, t_975
-from refinery.diagnostics._pairs import Pairs
+from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.models.tokens import plain_ids
 from refinery.text.sentences import split_sentences
 from refinery.text.words import count as count_words
@@ -76,6 +77,17 @@ def measure(pairs: Pairs, *, tokenizer: Any = None) -> list[Row]:
     return rows
 
 
+def measure_word_ratio(pairs: Sequence[Pair]) -> Row:
+    raw = np.array([count_words(pair.raw) for pair in pairs], dtype=np.float64)
+    refined = np.array([count_words(pair.refined) for pair in pairs], dtype=np.float64)
+    return _ratio_row("words", raw, refined)
+
+
+def _ratio_row(unit: str, x: np.ndarray, y: np.ndarray, **detail: Any) -> Row:
+    ratio = float(y.mean() / x.mean()) if len(x) and x.mean() > 0 else None
+    return row("length", f"{unit}_ratio", ratio, len(x), ratio_interval(x, y), **detail)
+
+
 def _words_a_sentence(text: str) -> float:
     """0 for a text without a word."""
     return count_words(text) / max(1, len(split_sentences(text)))
@@ -90,8 +102,7 @@ def _unit_rows(unit: str, x: np.ndarray, y: np.ndarray) -> list[Row]:
         rows.append(row("length", f"{unit}_{side}_p95", p95, len(values)))
     high = max(1.0, float(np.quantile(np.concatenate([x, y]), 0.99))) if len(x) else 1.0
     bins = {"raw": histogram(x, 0, high), "refined": histogram(y, 0, high)}
-    ratio = float(y.mean() / x.mean()) if len(x) and x.mean() > 0 else None
-    rows.append(row("length", f"{unit}_ratio", ratio, len(x), ratio_interval(x, y), histogram=bins))
+    rows.append(_ratio_row(unit, x, y, histogram=bins))
     d, p = kolmogorov_smirnov(x, y)
     note = "p takes the two sides as independent, which is cautious where long references stay long"
     rows.append(row("length", f"{unit}_ks", d, len(x), p=p, note=note))

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 import numpy as np
 
 from refinery.diagnostics._numbers import Meanings, Row, exchanges, fraction_row, mean_row, p_value, row, wilson
-from refinery.diagnostics._pairs import Pairs
+from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.text.words import Words, copied, ngrams, overlap, rouge_l, words
 
 VERSION = 2
@@ -64,6 +64,10 @@ def measure(pairs: Pairs, *, seed: int = 0) -> list[Row]:
     for side, texts in (("raw", x), ("refined", y)):
         rows.append(fraction_row("ngram", f"type_token_ratio_{side}", _values(_type_token_ratio(t) for t in texts)))
     return [*rows, _unigram_js(x, y, seed)]
+
+
+def measure_rouge(pairs: Sequence[Pair]) -> Row:
+    return fraction_row("ngram", "rouge_l", _values(rouge_l(words(pair.raw), words(pair.refined)) for pair in pairs))
 
 
 def _distinct_rows(x: Sequence[Words], y: Sequence[Words], k: int, seed: int) -> list[Row]:

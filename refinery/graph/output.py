@@ -7,7 +7,7 @@ from tempfile import TemporaryDirectory
 
 from refinery.data.export import about, export
 from refinery.records import UNFINISHED
-from refinery.spec.spec import Point, unread_steps
+from refinery.spec.spec import Point, list_steps_behind, unread_steps
 from refinery.store.bucket import Bucket
 from refinery.store.relay import PARTS, collect_left
 from refinery.store.store import Store
@@ -30,9 +30,10 @@ def opened(address: str, store: Store) -> Bucket:
 
 def write(bucket: Bucket, store: Store, point: Point, fingerprints: Mapping[str, str]) -> Iterator[str]:
     """Write the files whose rows have changed. Yields a line for each step."""
-    graph = point.spec.graph
     for step in unread_steps(point.spec) or point.spec.all_sources:
-        name, fingerprint = f"{point.folder}/{step}.parquet" if point.keys else f"{step}.parquet", fingerprints[step]
+        node, fingerprint = point.spec.graph.get(step), fingerprints[step]
+        stem = node.upstream[0] if node and node.op == "review" else step  # a review renews the same file
+        name = f"{point.folder}/{stem}.parquet" if point.keys else f"{stem}.parquet"
         (found,) = store.query(_CHECKSUM, [fingerprint])
         cut_off = store.query(_CUT_OFF, [fingerprint])[0]["n"]
         left_out = f"; {cut_off:,} answers that are cut off at the token limit are left out" if cut_off else ""
@@ -46,7 +47,8 @@ def write(bucket: Bucket, store: Store, point: Point, fingerprints: Mapping[str,
         if not (bucket.has(mark) and bucket.has(name)):
             with TemporaryDirectory(dir=store.path.parent) as folder:
                 rows, file = (outcome for _, outcome in store.stream(fingerprint)), Path(folder, "rows.parquet")
-                pairs = step in graph and graph[step].op == "pairs"
+                ops = [each.op for each in list_steps_behind(point.spec, step) if each.op != "review"]
+                pairs = ops[:1] == ["pairs"]
                 export(rows, file, "parquet", about(store, fingerprint, {fingerprint: step}), pairs=pairs)
                 bucket.remove(f"{WRITTEN}/{name}")
                 bucket.put(name, file)

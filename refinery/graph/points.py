@@ -56,7 +56,8 @@ def read_points(store: Store, spec: Spec | None, wanted: str = "") -> list[Point
     found = []
     for point in match_points(stored, wanted, spec._overrides if spec else ()):
         if is_recorded:
-            steps = next((each.steps for each in list_versions(store, point.id, names)), [])
+            steps = next((each.steps for each in list_versions(store, point.id)), [])
+            steps = [step for step in steps if not names or step["name"] in names or step["op"] == "review"]
         else:
             steps = latest(store, names)
         found.append(PointSteps(point, specs.get(point.id, spec), steps))

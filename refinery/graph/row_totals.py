@@ -11,6 +11,7 @@ from typing import Any
 
 from refinery.records import SOURCE
 from refinery.spec.spec import Spec, unread_steps
+from refinery.store.history import list_lineage
 from refinery.store.store import Row, Store
 
 
@@ -102,7 +103,7 @@ def fate(store: Store, step: Row) -> Fate:
     for name, n in _copies(store, step["fingerprint"], found):
         mixed[name] += n
         mixed[""] -= n
-    if joins := [each for each in found.chain if (store.step(each) or {}).get("op") == "join_turns"]:
+    if joins := [each for each in found.chain if (store.step(each) or {}).get("op") in ("join_turns", "review")]:
         earlier_alone = store.query(_NEW_EARLIER_TURNS, [joins, step["fingerprint"], found.trunk])[0]["n"]
         counts["unchanged"] -= earlier_alone
         counts["refined"] += earlier_alone
@@ -145,13 +146,7 @@ def _copies(store: Store, fingerprint: str, found: Origins) -> list[tuple[str, i
 
 def origins(store: Store, fingerprint: str) -> Origins:
     """Return the origins of a step, or of a source (which is its own trunk)."""
-    chain: dict[str, Row] = {}
-    waiting = [fingerprint]
-    while waiting:
-        row = store.step(current := waiting.pop())
-        if row is not None and current not in chain:
-            chain[current] = row
-            waiting += row["upstream"]
+    chain = {row["fingerprint"]: row for row in reversed(list_lineage(store, fingerprint))}
     trunk = fingerprint
     while trunk in chain and chain[trunk]["upstream"]:
         trunk = chain[trunk]["upstream"][0]
@@ -220,10 +215,12 @@ _AUTHORS = """
 """
 _NEW_EARLIER_TURNS = """
     SELECT count(*) AS n FROM outcomes WHERE step = $2 AND split = 'train' AND as_given AND NOT fell_back
-    AND example_id IN (SELECT example_id FROM outcomes WHERE list_contains($1::VARCHAR[], step) AND action = 'changed')
+    AND example_id IN (
+        SELECT example_id FROM outcomes WHERE list_contains($1::VARCHAR[], step) AND action IN ('changed', 'created')
+    )
     AND example_id IN (SELECT example_id FROM outcomes WHERE step = $3)
 """
-"""Dialogues whose last answer stayed, while an earlier turn is new."""
+"""Dialogues whose last answer stayed, while an earlier turn is new; and edited rows, whose reference is new too."""
 _MAKES = "SELECT 1 AS one FROM outcomes WHERE list_contains(?::VARCHAR[], step) AND action = 'created' LIMIT 1"
 _TRAIN = "SELECT count(*) AS n FROM outcomes WHERE step = ? AND split = 'train'"
 _MOVES = "SELECT 1 AS one FROM outcomes WHERE list_contains(?::VARCHAR[], step) AND split <> 'train' LIMIT 1"

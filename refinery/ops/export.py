@@ -133,8 +133,12 @@ def _rows(table: Table, split: str | None) -> Iterator[Outcome]:
     store = getattr(table, "store", None)
     if store is None:
         yield from (kept(example) for example in table)
-    else:
-        yield from (outcome for _, outcome in store.stream(table.fingerprint, split=split))  # type: ignore[attr-defined]
+        return
+    step = store.step(table.fingerprint)  # type: ignore[attr-defined]
+    yield from (outcome for _, outcome in store.stream(step["fingerprint"], split=split))
+    if split is None and step["op"] == "review":  # it gets the train rows alone
+        for held_out in SPLITS[1:]:
+            yield from (outcome for _, outcome in store.stream(step["upstream"][0], split=held_out))
 
 
 def missing(params: Params, reads: Sequence[str]) -> list[str]:

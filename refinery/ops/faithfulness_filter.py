@@ -111,8 +111,10 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """Faithful candidates stay in their order; the first becomes the response.
 
     scores, per candidate: `checked_by` (rules, kind, entailment or judge), `entailment` (of the sentence that failed,
-    or else the least supported), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; `winner`; and
-    `judge_trial`, the known texts that the judge got right. Reasons: changed_layout, changed_address,
+    or else the least supported), `doubts` (null, or `change`, `sentence` and `detail`), `reasons`; `winner`;
+    `weakest`, its least supported sentence; and `judge_trial`, the known texts that the judge got right.
+
+    Reasons: changed_layout, changed_address,
     changed_placeholder, untranslated, speaks_to_reference, speaks_as_asker, repeats_question, moved_step, moved_cell,
     lost_option, other_option; disagrees; false_equation and the other flaws that `self_first` lists; not_entailed, or
     the doubt that entailment did not dispel: new_number, lost_number, new_name, lost_words; judged_unfaithful,
@@ -141,7 +143,10 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     if (score := await score_judge(params, ctx)) is not None:
         scores["judge_trial"] = score
     if None in reasons:
-        reason = "rules_only" if checked[reasons.index(None)].is_unchecked else "ok"
+        passed = checked[reasons.index(None)]
+        if passed.weakest:
+            scores["weakest"] = asdict(passed.weakest)
+        reason = "rules_only" if passed.is_unchecked else "ok"
         return sift(example, reasons, scores, params.fallback, reason)
     scores |= {"reasons": reasons, "winner": None}
     if isinstance(first := results[0], RowError):

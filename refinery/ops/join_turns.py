@@ -11,7 +11,7 @@ from refinery.data.turns import has_words, replace_text
 from refinery.ops._context import Context
 from refinery.ops._table import Table, TableParams, changed, dropped, kept
 from refinery.params import auto
-from refinery.records import SPLIT_TURNS, TURN, Example, Outcome
+from refinery.records import JOINED, SPLIT_TURNS, TURN, Example, Outcome
 
 VERSION = 1
 
@@ -35,7 +35,7 @@ def _join_rows(table: Table, params: Params) -> Iterator[Outcome]:
             responses[row.parents[0]][row.meta[TURN]] = row.response
     for row in table:
         if TURN in row.meta:
-            yield dropped(row, "joined")
+            yield dropped(row, JOINED)
         elif SPLIT_TURNS in row.meta:
             yield _join_dialogue(row, responses[row.id], params)
         else:

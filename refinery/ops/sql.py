@@ -27,9 +27,9 @@ from refinery.errors import RowError, UserError
 from refinery.ops._context import Context
 from refinery.ops._edits import is_cut, spread_edits
 from refinery.ops._table import Table, TableParams, changed, created, derived_id, dropped, kept
-from refinery.records import Example, Message, Outcome, digest, replace_question
+from refinery.records import ONLY_READ, Example, Message, Outcome, digest, replace_question
 
-VERSION = 4
+VERSION = 5
 READS = (1, None)
 
 OWN = {
@@ -67,9 +67,9 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
     """The result's rows in the query's order, then the dropped ones.
 
     If several result rows have the same known id, the first is that row and the others are created from it. Extra
-    columns become the row's own columns. Reasons: ok, made, repeated, not_selected; for edited rows also
-    removed_text_remains, earlier_turns_unchanged, response_unchanged. Raises UserError with DuckDB's message, or naming
-    the invalid result row.
+    columns become the row's own columns. Reasons: ok, made, repeated, not_selected, only_read (of a
+    table that gives the result no row); for edited rows also removed_text_remains, earlier_turns_unchanged,
+    response_unchanged. Raises UserError with DuckDB's message, or naming the invalid result row.
     """
     found: dict[str, Example] = {}
     for table in tables:
@@ -83,7 +83,18 @@ async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> It
         hint = _hint_keyword(str(error), rows)
         raise UserError(f"sql: step {ctx.step}: {str(error).removeprefix('sql: ')}{hint}") from None
     as_json = {name for each in types.values() for name, kind in each.items() if kind == "JSON"} - OWN.keys()
-    return list(_outcomes(result, found, as_json, _collect_texts(tables) if len(tables) > 1 else None))
+    outcomes = list(_outcomes(result, found, as_json, _collect_texts(tables) if len(tables) > 1 else None))
+    return _mark_lookups(outcomes, tables)
+
+
+def _mark_lookups(outcomes: list[Outcome], tables: Sequence[Table]) -> list[Outcome]:
+    """A table of which no row is in the result was only looked up, and its rows are no lost data."""
+    passed = {each.example_id for each in outcomes if each.example}
+    data = [table for table in tables if not passed.isdisjoint(table.ids)] or tables[:1]
+    ids = {row_id for table in data for row_id in table.ids}
+    return [
+        each if each.example or each.example_id in ids else dropped(each.example_id, ONLY_READ) for each in outcomes
+    ]
 
 
 def _collect_texts(tables: Sequence[Table]) -> set[int]:
@@ -147,6 +158,8 @@ def _outcomes(
             text = after.response.strip()
             is_brought = joined is not None and (hash(text) in joined or not is_cut(before.response, text))
             after, reason, detail = spread_edits(before, after, {name.lower() for name in row}, is_brought=is_brought)
+        if after.fell_back and after.response != after.answer:
+            after = replace(after, fell_back=False)
         if before is not None and before.id not in done:
             done.add(before.id)
             yield kept(before) if after == before else replace(changed(after, reason), detail=detail)

@@ -46,7 +46,9 @@ class Params(Support, RowParams):
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     """A row that passes gets the column `support`: the passage's sentences that share most with its answer, one a line.
 
-    scores: `support`, `checked_by`, `entailment`, `doubt`, `judge_trial`. Reasons: not_standalone, bare_answer (yes or
+    scores: `support`, `checked_by`, `entailment`, `doubt`, `weakest`, `judge_trial`.
+
+    Reasons: not_standalone, bare_answer (yes or
     no alone), repeats_question, wrong_language, and those of `faithfulness_filter`.
     """
     heading, passage = (render(template, example.fields()) for template in (params.heading, params.passage))
@@ -59,6 +61,8 @@ async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
     support = "\n".join(find_support(example.question, example.response, statements))
     scores: dict[str, Any] = {"support": support, "checked_by": checked.by, "entailment": checked.entailment}
     scores["doubt"] = checked.doubt and asdict(checked.doubt)
+    if checked.weakest:
+        scores["weakest"] = asdict(checked.weakest)
     if (score := await score_judge(params, ctx)) is not None:
         scores["judge_trial"] = score
     if reason := checked.find_reason(params.unchecked):

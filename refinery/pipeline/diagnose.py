@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
@@ -21,7 +21,9 @@ from reports.data import RAW, Swept
 
 if TYPE_CHECKING:
     from refinery.diagnostics._gates import Reference
+    from refinery.diagnostics._groups import Grouping
     from refinery.diagnostics._pairs import Pairs
+    from refinery.diagnostics.faithfulness import ReviewedSample
     from refinery.pipeline.context import RunContext
 
 
@@ -73,6 +75,8 @@ class Measured:
     rows: list[Row]
     """Rows of the table `diagnostics`."""
     notes: list[str]
+    groupings: list[Grouping] = field(default_factory=list)
+    """Where the data moved: by topic and by column."""
 
     def plain(self) -> dict[str, Any]:
         """Return a dict for JSON, each measure with its meaning."""
@@ -96,6 +100,7 @@ class Diagnosis:
     spec: Spec | None
     steps: dict[str, Row]
     """The newest step of each name, in dependency order."""
+    _pairs: dict[tuple[str, str], Pairs] = field(default_factory=dict, init=False)
 
     @property
     def refined_steps(self) -> list[str]:
@@ -122,6 +127,7 @@ class Diagnosis:
         if not graph:
             raise UserError(f"{self.store.path} holds no refined step yet: run the refine stage first")
         last = self.spec.train.data if self.spec and self.spec.train and self.spec.train.data in graph else graph[-1]
+        graph = [name for name in graph if self.steps[name]["op"] != "review"] or graph
         first = next((name for name in graph if self._changed(name)), last)
         return [(RAW, last)] if first == last else [(RAW, first), (RAW, last), (first, last)]
 
@@ -135,6 +141,22 @@ class Diagnosis:
     def _changed(self, name: str) -> bool:
         return any(part["action"] == "changed" for part in self.store.funnel(self.steps[name]["fingerprint"]))
 
+    def _read_pairs(self, raw: str, refined: str) -> Pairs:
+        from refinery.diagnostics._pairs import read_pairs
+
+        if (raw, refined) not in self._pairs:
+            step, against, reference = self.fingerprint(refined), self.fingerprint(raw), self.reference
+            self._check_paired(raw, refined)
+            self._pairs[raw, refined] = read_pairs(self.store, step, against, reference.target if reference else None)
+        return self._pairs[raw, refined]
+
+    def glance(self, raw: str, refined: str) -> Measured:
+        """Return the measures that take no time."""
+        from refinery.diagnostics import glance
+
+        pairs = self._read_pairs(raw, refined)
+        return Measured(raw, refined, len(pairs), pairs.fell_back, pairs.left_out, pairs.mixed_in, glance(pairs), [])
+
     def compare(
         self,
         raw: str,
@@ -144,28 +166,33 @@ class Diagnosis:
         max_tokens: int = 512,
         *,
         entailment: bool | None = False,
+        by: str | None = None,
     ) -> Measured:
         """Take every available measure. With `model`, a name from the spec, also measure its own answers to `rows` rows
         and the likelihoods of both sides. `entailment`: whether a cross-encoder reads answers that no step has checked;
-        None leaves out those of the shipped model, whose made-up words it does not know."""
+        None leaves out those of the shipped model, whose made-up words it does not know. `by`: also measure each topic
+        or each value of this column; "" takes the topics and every column with a few values."""
         from refinery import diagnostics
         from refinery.diagnostics._gates import find_gates, judge_gates
-        from refinery.diagnostics._pairs import read_pairs
+        from refinery.diagnostics._groups import group_pairs
         from refinery.diagnostics._verdicts import read_verdicts
         from refinery.diagnostics.faithfulness import open_entailment
         from refinery.diagnostics.preference import Labels
 
         step, against, reference = self.fingerprint(refined), self.fingerprint(raw), self.reference
-        self._check_paired(raw, refined)
-        pairs = read_pairs(self.store, step, against, reference.target if reference else None)
+        pairs = self._read_pairs(raw, refined)
         tools, notes = {**self.tools[0], "reference": reference}, list(self.tools[1])
         if not against:
             tools["verdicts"] = read_verdicts(self.store, step, pairs)
+            tools["sample"] = self._read_sample(refined)
+        groupings = []
+        if by is not None:  # first, since it refuses an unknown column
+            groupings = group_pairs(self.store, step, pairs, tools["encoder"], tools.get("verdicts"), by)
         if entailment or (entailment is None and self.spec and set(MODELS).isdisjoint(list_asked(self.spec))):
             tools["entailment"] = open_entailment(pairs, tools.get("verdicts"), notes, self.store)
         if reference and not against:
             tools["gates"] = judge_gates(self.store, find_gates(self.store, self._behind(step)), reference)
-        if labels := self.store.preferences(step, against):
+        if labels := self._read_labels(refined, against):
             tools["labels"] = Labels(labels)
         if model:
             tools |= self._asked(pairs, step, model, rows, max_tokens, notes)
@@ -177,7 +204,27 @@ class Diagnosis:
         if not model and not any(row["family"] == "likelihood" for row in found):
             notes.append("no model was given: --model self adds distances to its own answers, and likelihoods")
         apart = pairs.fell_back, pairs.left_out, pairs.mixed_in
-        return Measured(raw, refined, len(pairs), *apart, found, notes)
+        return Measured(raw, refined, len(pairs), *apart, found, notes, groupings)
+
+    def _read_sample(self, name: str) -> ReviewedSample | None:
+        """A sample is of the texts that the steps delivered, before any review."""
+        from refinery.diagnostics.faithfulness import ReviewedSample
+        from refinery.review.decisions import read_decisions
+        from refinery.review.rows import list_rows
+        from refinery.review.sample import mark_sample
+
+        if self.spec is None or self.spec.decisions_file is None:
+            return None
+        step = self.steps[name]
+        while step["op"] in ("export", "review"):
+            step = self.store.step(step["upstream"][0]) or {"op": ""}
+        rows = list_rows(self.store, step["fingerprint"])
+        return ReviewedSample(mark_sample(read_decisions(self.spec.decisions_file), rows))
+
+    def _read_labels(self, name: str, against: str) -> list[Row]:
+        """A label holds for its two texts, so those given at any step count wherever the texts are the same."""
+        steps = dict.fromkeys(step["fingerprint"] for step in self._behind(self.steps[name]["fingerprint"]))
+        return [label for step in steps for label in self.store.preferences(step, against)]
 
     def _check_paired(self, raw: str, refined: str) -> None:
         """Rows are paired by id, which those of two sources do not share."""

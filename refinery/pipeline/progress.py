@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from refinery.errors.terminal import printable, wrap_prose
 from refinery.models.local import meter
 from refinery.models.quiet import watching_downloads
-from refinery.records import SOURCE
+from refinery.records import EXPANDED, JOINED, ONLY_READ, SOURCE
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -306,8 +306,9 @@ class Progress:
 def _fates(counts: Counter[tuple[str, str]]) -> str:
     """ "3 kept, 40 changed, 2 dropped"."""
     by_action: Counter[str] = Counter()
-    for (action, _), n in counts.items():
-        by_action[action] += n
+    for (action, reason), n in counts.items():
+        if reason != ONLY_READ:
+            by_action[action] += n
     return ", ".join(f"{n:,} {action.replace('_', ' ')}" for action, n in by_action.items() if n)
 
 
@@ -326,16 +327,20 @@ def _usage(step: StepProgress) -> str:
 
 
 def _describe_fate(action: str, reason: str) -> str:
-    if (action, reason) == ("dropped", "expanded"):  # nothing was lost
+    if (action, reason) == ("dropped", EXPANDED):  # nothing was lost
         return "replaced by their questions"
-    if (action, reason) == ("dropped", "joined"):
+    if (action, reason) == ("dropped", JOINED):
         return "put back into their dialogues"
     return action.replace("_", " ") + ("" if reason == "ok" else f" ({reason})")
 
 
 def describe(result: StepResult) -> str:
     """One finished step in words: rows by action and reason."""
-    parts = [f"{n:,} {_describe_fate(action, reason)}" for (action, reason), n in result.counts.items()]
-    ran = "read" if result.op == SOURCE else f"{result.ran:,} of {result.rows:,} rows run"
+    counts = dict(result.counts)
+    rows = result.rows - counts.pop(("dropped", ONLY_READ), 0)
+    parts = [f"{n:,} {_describe_fate(action, reason)}" for (action, reason), n in counts.items()]
+    ran = "read" if result.op == SOURCE else f"{min(result.ran, rows):,} of {rows:,} rows run"
+    if result.usage.cached:
+        ran += f" ({result.usage.sent:,} new requests, {result.usage.cached:,} from the store)"
     state = ran if result.ran else "up to date"
-    return f"{result.rows:,} rows: {', '.join(parts)}; {state}" if parts else "no rows"
+    return f"{rows:,} rows: {', '.join(parts)}; {state}" if parts else "no rows"

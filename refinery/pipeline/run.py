@@ -30,7 +30,11 @@ from refinery.plan.doctor_devices import find_unusable_gpu
 from refinery.plan.keys import refuse_shared_key
 from refinery.plan.libraries import all_libraries
 from refinery.records import SOURCE
+from refinery.review.decisions import read_decisions
+from refinery.review.matching import describe_stale, match_decisions
+from refinery.review.rows import list_rows
 from refinery.spec import catalog
+from refinery.spec.auto.review import list_delivered
 from refinery.spec.load import resolve_rest, resolve_spec
 from refinery.spec.notes import spec_notes
 from refinery.spec.spec import Point, Spec, asked
@@ -55,14 +59,7 @@ def run(
     on: str = "",
     processes: int | None = None,
 ) -> Store:
-    """Refine, train, evaluate and report, or run only the given `stages`. Complete work is skipped, so the same call
-    resumes after any stop. `progress` receives updates; the default writes lines to stderr. `on`: the Ray cluster that
-    processes rows and evaluations, or "ray" for a local one; by default this process does the work. `processes`: the
-    number of training processes, by default one per GPU.
-
-    Raises UserError if nothing could be done, or at the end if something failed; all other results are in the store. A
-    second concurrent run on the same store is refused. The subclass NotDelivered says that weights were withheld.
-    """
+    """Run the stages; `refinery.run` (refinery/recipe/refine/renew.py) documents the arguments and errors."""
     limit_spinning()
     spec = resolve_spec(spec)
     for name in stages:
@@ -222,6 +219,7 @@ def refine(spec: Spec, run: RunContext) -> list[str]:
             lines += _unused(results.values(), point.spec, run)
             lines += _broken_promises(results.values())
             lines += _advice(results.values(), point.spec, run.store)
+            lines += _warn_of_stale_decisions(results, point.spec, run.store)
             for line in [*lines, *losses(results.values(), point.spec)]:
                 if line not in told:
                     told[line] = None
@@ -257,6 +255,14 @@ def _advice(results: Iterable[StepResult], spec: Spec, store: Store) -> Iterator
             outcomes = (outcome for _, outcome in islice(store.stream(result.fingerprint), 1000))
             if note := advise(spec.graph[result.name].params, outcomes):
                 yield f"note: {result.name}: {note}"
+
+
+def _warn_of_stale_decisions(results: Mapping[str, StepResult], spec: Spec, store: Store) -> list[str]:
+    if spec.decisions_file is None or not (decisions := read_decisions(spec.decisions_file)):
+        return []
+    rows = (row for name in list_delivered(spec)[-1:] for row in list_rows(store, results[name].fingerprint))
+    lines = describe_stale(match_decisions(decisions, rows), str(spec.decisions_file))
+    return [f"warning: {line}; `{spec.command('view')}` shows them under Review" for line in lines]
 
 
 def _unused(results: Iterable[StepResult], spec: Spec, run: RunContext) -> Iterator[str]:

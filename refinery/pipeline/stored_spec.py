@@ -2,13 +2,16 @@
 
 import json
 from collections.abc import Sequence
+from contextlib import suppress
 from os import PathLike
 from pathlib import Path
 
 from refinery.data.files import absent
 from refinery.errors import UserError
 from refinery.graph.stored_run import stored_spec
-from refinery.spec.load import checked, load_spec
+from refinery.review.decisions import name_decisions
+from refinery.spec.auto.review import recall_decisions
+from refinery.spec.load import attach_decisions, checked, load_spec
 from refinery.spec.spec import Spec
 from refinery.spec.yaml import read
 from refinery.store.runs import RUNS, store_in
@@ -37,14 +40,33 @@ def opened(path: Path, overrides: Sequence[str] = ()) -> tuple[Store, Spec | Non
 
 
 def _load_for_reading(path: Path, overrides: Sequence[str], *, files: bool) -> Spec:
-    """Keys that the rows decide get the values of the last run if the rows are gone, or need a download."""
+    """Keys that the rows decide get the values of the last run if the rows are gone, or need a download. Decisions that
+    were made since do not count."""
     spec = load_spec(path, overrides, files=files)
-    if not _lacks_rows(spec) or not spec.store_path.exists():
+    if not spec.store_path.exists():
         return spec
-    for run in Store(spec.store_path, read_only=True).runs():
-        if run["name"] == spec.name and run["auto_values"]:
-            return checked(read(path, overrides), path, overrides, files, run["auto_values"])
+    lacks_rows = _lacks_rows(spec)
+    if not (lacks_rows or name_decisions(path).exists()):
+        return spec
+    runs = [run for run in Store(spec.store_path, read_only=True).runs() if run["name"] == spec.name]
+    recorded = next((run["auto_values"] for run in runs if run["auto_values"]), None)
+    if lacks_rows and recorded:
+        spec = checked(read(path, overrides), path, overrides, files, recorded)
+        attach_decisions(spec, name_decisions(path))
+    recall_decisions(spec, recorded)
     return spec
+
+
+def find_spec(store: Store) -> Spec | None:
+    """Return the spec of the store's last run, if its file is in the current folder under the run's name."""
+    path = next((Path(f"{run['name']}.yaml") for run in store.runs()), None)
+    if path is None or not path.is_file():
+        return None
+    with suppress(UserError):  # the store can be read without it
+        spec = _load_for_reading(path, (), files=False)
+        if spec.store_path.resolve() == store.path.resolve():
+            return spec
+    return None
 
 
 def _lacks_rows(spec: Spec) -> bool:

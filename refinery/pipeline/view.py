@@ -5,7 +5,7 @@ from html import escape
 from pathlib import Path
 from threading import Thread
 
-from refinery.pipeline.stored_spec import resolve_run
+from refinery.pipeline.stored_spec import find_spec, resolve_run
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
 from reports.view.server import Run, Views
@@ -16,7 +16,9 @@ def seen(what: Store | Spec | Path | str, overrides: Sequence[str] = (), point: 
     store, spec = (Store(what.store_path), what) if isinstance(what, Spec) else resolve_run(what, overrides)
     path = store.path
     name = spec.name if spec else path.parent.name if path.stem == "refinery" else path.stem
-    run = Run(name, Store(path, read_only=True), spec, point)
+    reader = Store(path, read_only=True)
+    reviewed = spec or find_spec(reader)
+    run = Run(name, reader, spec, point, reviewed if reviewed and reviewed.decisions_file else None)
     run.read_points()  # refuses a wrong `point` now
     return run
 
@@ -43,9 +45,3 @@ class Page:
         place = escape(self.address)
         frame = f'<iframe src="{place}" title="Refinery" style="width: 100%; height: 44em; border: 0"></iframe>'
         return f'{frame}<p><a href="{place}" target="_blank" rel="noopener">{place}</a></p>'
-
-
-def view(*what: Store | Spec | Path | str, port: int = 0) -> Page:
-    """Serve a page for browsing the rows, thresholds, items and vectors of one or several stores. It is read-only,
-    works during a run, and accepts connections only from this machine."""
-    return Page(Views([seen(each) for each in what], port, framed=True))

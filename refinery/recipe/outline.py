@@ -113,8 +113,15 @@ def format_value(value: Any) -> str:
         return f"{value:.0e}".replace("e-0", "e-") if value <= 1e-3 and float(f"{value:.0e}") == value else f"{value:g}"
     if isinstance(value, str) and re.fullmatch(r"[A-Za-z_/][\w./-]*", value) and yaml.safe_load(value) == value:
         return value
-    text = json.dumps(value, ensure_ascii=isinstance(value, str) and not value.isprintable())
+    text = "".join(map(_escape_unprintable, json.dumps(value, ensure_ascii=False)))
     return text if isinstance(value, Verbatim) else _escape_variables(text)
+
+
+def _escape_unprintable(char: str) -> str:
+    """JSON's own escape of an emoji is two halves, which YAML does not join."""
+    if char.isprintable():
+        return char
+    return f"\\u{ord(char):04x}" if ord(char) <= 0xFFFF else f"\\U{ord(char):08x}"
 
 
 def _escape_variables(text: str) -> str:

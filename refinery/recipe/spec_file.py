@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import unicodedata
 from collections.abc import Callable, Sequence
 from itertools import count
 from pathlib import Path
@@ -35,6 +36,14 @@ def _format_option(name: str, value: Any) -> list[str]:
 
 def _read_header(path: Path, lead: str) -> str | None:
     return next((line.removeprefix(lead) for line in read_text(path).splitlines() if line.startswith(lead)), None)
+
+
+def read_command(path: Path) -> list[str]:
+    """Return the words of the command that wrote a spec; none for another file."""
+    try:
+        return shlex.split((path.is_file() and _read_header(path, WRITTEN_BY)) or "")
+    except ValueError:  # its line was edited
+        return []
 
 
 def is_written(path: Path, command: str, cure: str) -> bool:
@@ -103,4 +112,7 @@ def name_after(path: str) -> str:
     while re.search(r"[*?]", file.name):
         file = file.parent
     stem = re.sub(r"(?:\.[A-Za-z]+)?(?:\.(?:gz|zst|bz2|xz))?$", "", file.name, count=1) if file.is_file() else file.name
-    return re.sub(r"[^A-Za-z0-9_.-]+", "_", stem).strip("_.-")[:60] or "rows"
+    stem = unicodedata.normalize("NFC", stem)
+    kept = "".join(char if char in "_.-" or unicodedata.category(char)[0] in "LMN" else " " for char in stem)
+    name = "_".join(kept.split()).strip("_.-")[:60]
+    return name.encode()[:100].decode(errors="ignore") or "rows"  # a file's name has at most 255 bytes

@@ -14,10 +14,12 @@ from refinery import templates
 from refinery.errors import UserError
 from refinery.params import OpParams
 from refinery.records import SOURCE
+from refinery.review.decisions import name_decisions
 from refinery.spec import catalog, check_rows, check_stages, matrix, yaml
 from refinery.spec.auto.anchors import take_amendments
 from refinery.spec.auto.resolve import resolve_auto
 from refinery.spec.auto.resolver import AutoValues
+from refinery.spec.auto.review import apply_decisions, recall_decisions
 from refinery.spec.draft import Draft
 from refinery.spec.messages import has
 from refinery.spec.problems import Place, Problem, SpecErrors
@@ -48,7 +50,15 @@ def load_spec(path: Path | str, overrides: Sequence[str] = (), *, files: bool = 
         cure = "for rows, `refinery.init(rows, model)` writes one"
         raise UserError(f"a spec is named by the path of its YAML file, not by {type(path).__name__}; {cure}")
     path = Path(path)
-    return checked(yaml.read(path, overrides), path, overrides, files)
+    spec = checked(yaml.read(path, overrides), path, overrides, files)
+    attach_decisions(spec, name_decisions(path))
+    apply_decisions(spec)
+    return spec
+
+
+def attach_decisions(spec: Spec, file: Path | None) -> None:
+    for each in (spec, *(point.spec for point in spec.points)):
+        each._decisions_file = file
 
 
 def resolve_spec(spec: Spec | Path | str) -> Spec:
@@ -99,6 +109,8 @@ def checked(
     if document.problems:
         raise SpecErrors([*document.problems, *_list_misfits(found)])
     spec = found[0].spec if whole else _varied(document.data[matrix.KEY], found)
+    if recorded:
+        recall_decisions(spec, recorded)
     if is_open:
         spec._load_with_rows = partial(checked, document, path, overrides, files, recorded, may_download=True)
     return spec
@@ -112,11 +124,14 @@ def _resolve(draft: Draft, recorded: AutoValues | None, *, may_download: bool) -
 
 
 def resolve_rest(spec: Spec) -> None:
-    """Resolve the keys that are still `auto`, as a run needs it. This may download the rows."""
+    """Resolve the keys that are still `auto`, as a run needs it, and take the newest decisions. This may download the
+    rows."""
     if spec._load_with_rows:
         resolved = spec._load_with_rows()
+        attach_decisions(resolved, spec.decisions_file)
         spec.__dict__.update(resolved.__dict__)
         spec.__pydantic_private__ = resolved.__pydantic_private__
+    apply_decisions(spec)
 
 
 def refuse_misfits(spec: Spec) -> None:

@@ -13,7 +13,7 @@ from refinery.data.settings import SourceSpec
 from refinery.errors.secrets import mask_values
 from refinery.models.files.reference import ModelRef
 from refinery.models.settings import ModelSpec
-from refinery.params import Name, Section, fingerprinted, marked
+from refinery.params import Name, RunName, Section, fingerprinted, marked
 from refinery.records import SOURCE, digest
 from refinery.spec import catalog
 from refinery.spec.plugins import describe_code, list_files
@@ -66,7 +66,7 @@ def shown(value: Any) -> str:
 class Spec(Section):
     """A checked spec: every default is filled in, and what it names exists."""
 
-    name: Name = ""
+    name: RunName = ""
     """Runs are stored under this name. Default: the YAML file's name."""
     seed: int = 0
     model: str = "lab"
@@ -129,6 +129,7 @@ class Spec(Section):
 
     _file: Path | None = PrivateAttr(None)
     """The file that it was read from."""
+    _decisions_file: Path | None = PrivateAttr(None)
     _overrides: Sequence[str] = PrivateAttr(())
     """The overrides applied to it, as `key.path=value`."""
     _auto: dict[str, dict[str, Any]] = PrivateAttr(default_factory=dict)
@@ -186,6 +187,11 @@ class Spec(Section):
     def auto_values(self) -> dict[str, dict[str, Any]]:
         """What `auto` became, by section and key: {"graph.right": {"kind": "number"}}."""
         return self._auto
+
+    @property
+    def decisions_file(self) -> Path | None:
+        """Where a person's decisions on its rows are kept; None unless the spec was read from a file."""
+        return self._decisions_file
 
     @property
     def model_ref(self) -> ModelRef:

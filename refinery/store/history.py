@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from refinery.errors import UserError, check_known
-from refinery.records import Action, Example
+from refinery.records import ONLY_READ, PASSED_ON, Action, Example
 from refinery.store.outcomes import ACTION, EARLIER, REASON, counted_as, outcome
 from refinery.store.store import Row, Store
 
@@ -64,10 +64,21 @@ def in_order(steps: Iterable[Row]) -> list[Row]:
     return done
 
 
+def list_lineage(store: Store, fingerprint: str) -> list[Row]:
+    """Return a step and all that it reads, directly or not, in dependency order."""
+    steps: dict[str, Row] = {}
+    waiting = [fingerprint]
+    while waiting:
+        if (current := waiting.pop()) not in steps and (row := store.step(current)):
+            steps[current] = row
+            waiting += row["upstream"]
+    return in_order(reversed(steps.values()))
+
+
 def funnel(store: Store, steps: Sequence[Row]) -> list[Funnel]:
     """Count the outcomes of `steps`, as returned by `latest`."""
     sql = f"""SELECT step, {ACTION} AS action, {REASON} AS reason, transient, count(*) AS rows FROM outcomes o
-              WHERE list_contains(?::VARCHAR[], step) GROUP BY ALL ORDER BY 5 DESC, 2, 3"""
+              WHERE list_contains(?::VARCHAR[], step) AND reason <> '{ONLY_READ}' GROUP BY ALL ORDER BY 5 DESC, 2, 3"""
     parts = store.query(sql, [[step["fingerprint"] for step in steps]])
     found = []
     for step in steps:
@@ -109,7 +120,7 @@ class Shown:
         """Whether this step rejected the text `before`."""
         return (
             self.action in ("fell_back", "dropped")
-            and self.reason not in (EARLIER, "joined")
+            and self.reason not in (EARLIER, *PASSED_ON)
             and self.op not in WRITERS
         )
 
@@ -189,7 +200,8 @@ def history(store: Store, steps: Sequence[Row], prefix: str) -> list[Shown]:
         seen.add(current)
         own = way(store, steps, current)
         shown = own + shown
-        ids += [parent for row in own for parent in row.parents if parent not in seen and parent not in ids]
+        parents = dict.fromkeys(parent for row in own for parent in row.parents)
+        ids += [parent for parent in parents if parent not in seen and parent not in ids]
     return shown
 
 

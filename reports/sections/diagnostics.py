@@ -5,7 +5,7 @@ from typing import Any
 
 import numpy as np
 
-from refinery.diagnostics import PACKAGE, REFINED_ONLY, TITLES, meaning, to_read
+from refinery.diagnostics import PACKAGE, REFINED_ONLY, TITLES, describe_scale, meaning, to_read
 from refinery.spec.catalog import names
 from reports import numbers
 from reports.blocks import Block, Cells, Details, Figure, Heading, Mono, Paragraph, Side, Strong, Table, Text, shorten
@@ -110,6 +110,7 @@ def _measures(rows: Mapping[str, Mapping[str, Any]], shown: list[str], caption: 
         if apart:
             cells["Without those that fell back"] = _value(only) if only else numbers.ABSENT
         cells["n"] = numbers.count(row["n"]) + (f" / {numbers.count(only['n'])}" if only else "")
+        how = f"{how} {describe_scale(only or row)}".strip()
         body.append(cells | ({"How to read it": how} if how else {}))
         for each, which in ((row, ""), (only, " (without those that fell back)")):
             if each is not None and each["value"] is None:

@@ -1,5 +1,6 @@
 """What became of every row: the refinement funnel, step by step."""
 
+from refinery.diagnostics.faithfulness import describe_sample
 from refinery.graph.row_totals import count_authors, final_steps
 from refinery.records import SOURCE
 from refinery.store.outcomes import EARLIER
@@ -20,6 +21,9 @@ def render(data: ReportData) -> list[Block]:
         return [*blocks, Paragraph("The spec has no refinement steps: the methods learn from the references.")]
     if data.final is not None:
         blocks += [outcome(data, data.final), *_describe_authors(data, data.final)]
+    measures = (row for pair in reversed(data.compared) for row in pair.rows)
+    if sampled := next((row for row in measures if row["name"] == "sample_wrong"), None):
+        blocks.append(Paragraph(describe_sample(sampled)))
     blocks.append(_figure(steps))
     for step in steps:
         if step.transient:

@@ -9,6 +9,7 @@ from typing import Any
 from evals.compare.changes import ChangedItems, find_changes, read_answers
 from evals.compare.items import Arm, Panel, Panels, Run, is_movement, read
 from refinery.store.store import Row, Store
+from reports.gather.items import strip_chat_template
 from reports.view.rows import PAGE, Wanted, whole
 
 FIRST, SECOND = "the first", "the second"
@@ -99,13 +100,17 @@ def _texts(first: Checkpoint, second: Checkpoint, panel: Panel, places: Sequence
     prompts = [own[name]["prompt"] if name in own else "" for name in names]
     others = read_answers(second.store, second.fingerprint, panel, (SECOND, 0), names, prompts)
     lost = set(_changed(panel).lost.tolist())
+    some = [
+        each["prompt"]
+        for each in read_answers(first.store, first.fingerprint, panel, (FIRST, 0), panel.items[:8]).values()
+    ]
     for name, place in zip(names, places, strict=True):
         row = own.get(name, {"prompt": "", "target": "", "response": ""})
         yield {
             "benchmark": panel.benchmark,
             "item": name,
             "change": "lost" if place in lost else "gained",
-            "prompt": whole(row["prompt"]),
+            "prompt": whole(strip_chat_template(row["prompt"], some)),
             "target": whole(row["target"]),
             "answers": [whole(row["response"]), whole(others[name]["response"] if name in others else "")],
             "values": [float(panel.values[side][0][place]) for side in (FIRST, SECOND)],

@@ -1,7 +1,8 @@
 """A server for one browser on this machine.
 
 It listens only on the loopback interface. Its URL contains a secret, and requests with a foreign Host header are
-refused, so other pages in the same browser can neither read it nor reach it under their own host name.
+refused, so other pages in the same browser can neither read it nor reach it under their own host name. A write must
+also come from the page's own origin.
 """
 
 import secrets
@@ -12,6 +13,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 from refinery.errors import UserError
+
+MAX_BODY = 16 << 20
 
 
 class Loopback(ThreadingHTTPServer):
@@ -45,17 +48,26 @@ class Loopback(ThreadingHTTPServer):
 class Handler(BaseHTTPRequestHandler):
     server: Loopback
 
-    def asked(self, only: str | None = None) -> str | None:
-        """Return the URL path after the secret. Send 404 and return None if the host or the secret is wrong, or if
-        `only` is given and the path differs from it."""
+    def asked(self) -> str | None:
+        """Return the URL path after the secret. Send 404 and return None if the host or the secret is wrong."""
         port = self.server.server_address[1]
         known = self.headers.get("Host") in (f"127.0.0.1:{port}", f"localhost:{port}")
         secret = self.server.path
         same = secrets.compare_digest(self.path[: len(secret)].encode(), secret.encode())
-        rest = self.path[len(secret) :]
-        if known and same and only in (None, rest):
-            return rest
+        if known and same:
+            return self.path[len(secret) :]
         self.send(404, "nothing here")
+        return None
+
+    def read_body(self) -> bytes | None:
+        """Return what our own page has sent. Refuse and return None if another page has, even with the secret."""
+        size = self.headers.get("Content-Length", "")
+        if self.headers.get("Origin") != f"http://{self.headers.get('Host')}":
+            self.send(403, "only the viewer's own page may write")
+        elif not size.isdecimal() or int(size) > MAX_BODY:
+            self.send(413, f"more than the limit of {MAX_BODY >> 20} MiB for a row")
+        else:
+            return self.rfile.read(int(size))
         return None
 
     def send(self, code: int, body: str | bytes, kind: str = "text/plain; charset=utf-8", **headers: str) -> None:

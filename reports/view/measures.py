@@ -5,32 +5,33 @@ Each is requested twice: at once without cosines, and then with `embed`, which m
 
 import threading
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, dataclass, replace
 from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
-from refinery.diagnostics import embedding
+from refinery.diagnostics import describe_scale, embedding, preference
+from refinery.diagnostics._groups import Grouping, group_pairs
 from refinery.diagnostics._pairs import RAW, read_pairs
 from refinery.diagnostics._rows import KINDS, RowMeasures, list_new_doubts, measure_rows
 from refinery.diagnostics._verdicts import read_doubt, read_verdicts
 from refinery.errors import UserError
 from refinery.graph.points import PointSteps
 from refinery.models.encoder import Encoder, StoredEncoder
-from refinery.store import history
+from refinery.store import costs, history
 from refinery.store.store import Row, Store
 from reports import numbers, versions
 from reports.blocks import clean, shorten
 from reports.versions import StepVersion
-from reports.view import rows
+from reports.view import rows, space
 
 BINS = 20
 CACHED = 16
 """Measured pairs of steps that stay in memory."""
 CHARTS = {
-    "doubtful": "Changed answers in doubt",
+    "doubtful": "Changed answers that a rule doubts or their judges failed",
     "grade": "Judges' grade",
     "raw_words": "Length in words: {a}",
     "words": "Length in words: {b}",
@@ -56,6 +57,19 @@ class _VectorsInMemory(Store):
         return added | super().embeddings(encoder, [text for text in texts if text not in added])
 
 
+@dataclass(frozen=True)
+class _Measured:
+    rows: RowMeasures
+    sets: list[Row]
+    """The measures of the two sets of embeddings."""
+    groupings: list[Grouping]
+    notes: Sequence[str] = ()
+
+
+def _read_state(store: Store, step: str) -> str:
+    return str([store.funnel(step), (store.step(step) or {}).get("finished_at")])
+
+
 class Measurer:
     """Measures pairs of steps on request, and remembers the last few."""
 
@@ -63,37 +77,50 @@ class Measurer:
         self._encoders = lru_cache(None)(Encoder)
         self._vectors = lru_cache(None)(_VectorsInMemory)
         self._measured = lru_cache(CACHED)(self._measure_anew)
+        self._mapped = lru_cache(CACHED)(self._map_anew)
         self._encoding = threading.Lock()
 
-    def _measure_anew(
-        self, store: Store, step: str, against: str, encoder: str, state: str
-    ) -> tuple[RowMeasures, list[Row]]:
+    def _open_encoder(self, store: Store, name: str) -> StoredEncoder:
+        return StoredEncoder(self._encoders(name), self._vectors(store.path))
+
+    def _map_anew(self, store: Store, step: str, encoder: str, state: str) -> dict[str, Any]:
+        return space.map_rows(store, step, self._open_encoder(store, encoder))
+
+    def map_step(self, version: StepVersion) -> dict[str, Any]:
+        store, step = version.store, version.step["fingerprint"]
+        state = f"{_read_state(store, step)} {costs.count(store)}"
+        with self._encoding:
+            return self._mapped(store, step, versions.name_encoder(version.steps), state)
+
+    def _measure_anew(self, store: Store, step: str, against: str, encoder: str, state: str) -> _Measured:
         """`state` only keys the cache: the rows of a step change while it runs and when some are retried."""
         pairs = read_pairs(store, step, against)
         verdicts = read_verdicts(store, step, pairs) if against == RAW else None
-        if not encoder:
-            return measure_rows(pairs, None, verdicts), []
-        stored = StoredEncoder(self._encoders(encoder), self._vectors(store.path))
-        return measure_rows(pairs, stored, verdicts), embedding.measure(pairs.refined_only(), encoder=stored)
+        stored = self._open_encoder(store, encoder) if encoder else None
+        sets = embedding.measure(pairs.refined_only(), encoder=stored) if stored else []
+        return _Measured(measure_rows(pairs, stored, verdicts), sets, group_pairs(store, step, pairs, stored, verdicts))
 
-    def _measure(self, version: StepVersion, against: str, encoder: str) -> tuple[RowMeasures, list[Row], list[str]]:
-        """Return the rows' measures, those of the two sets of embeddings, and a note if `encoder` cannot be used."""
+    def _measure(self, version: StepVersion, against: str, encoder: str) -> _Measured:
         store, step = version.store, version.step["fingerprint"]
-        state = str([(store.funnel(each), (store.step(each) or {}).get("finished_at")) for each in (step, against)])
+        state = f"{_read_state(store, step)} {_read_state(store, against)}"
         if encoder:
             try:
                 with self._encoding:  # a repeated request waits for the first one's result
-                    return *self._measured(store, step, against, encoder, state), []
+                    return self._measured(store, step, against, encoder, state)
             except UserError as error:
-                return *self._measured(store, step, against, "", state), [f"Without cosines: {error}"]
-        return *self._measured(store, step, against, "", state), []
+                return replace(self._measured(store, step, against, "", state), notes=[f"Without cosines: {error}"])
+        return self._measured(store, step, against, "", state)
 
     def describe_steps(self, version: StepVersion, asked: Mapping[str, str], *, embed: bool) -> dict[str, Any]:
-        """Return the histograms of a step against another (`against`; default: the references), and a page of the rows
-        in one `bar` of a `measure`, or of all measured rows."""
+        """Return the histograms of a step against another (`against`; default: the references), and the groups of one
+        topic or column (`by`), and a page of the rows in one `bar` of a `measure`, in one `group`, or of all."""
         name = asked.get("against", "")
         against = history.named(version.steps, name)["fingerprint"] if name else RAW
-        measured, sets, notes = self._measure(version, against, versions.name_encoder(version.steps) * embed)
+        found = self._measure(version, against, versions.name_encoder(version.steps) * embed)
+        measured = found.rows
+        groupings = {each.by: each.groups for each in found.groupings}
+        by = asked["by"] if asked.get("by") in groupings else next(iter(groupings), "")
+        groups = groupings.get(by, [])
         charts, members = [], {}
         for measure in (each for each in CHARTS if measured.values.get(each)):
             edges, members[measure] = bin_rows(measured, measure)
@@ -105,6 +132,9 @@ class Measurer:
         if measure in members and bar < len(members[measure]):
             values = measured.values[measure]
             ids = sorted(members[measure][bar], key=values.__getitem__)
+        elif "group" in asked:
+            values = measured.values.get("cosine", {})
+            ids = next((each.ids for each in groups if clean(each.name) == asked["group"]), [])
         else:
             values, ids = {}, [] if measure else list(measured.values["words"])
             ids.sort(key=lambda row_id: -measured.values["doubtful"].get(row_id, 0))
@@ -115,7 +145,9 @@ class Measurer:
             {**row, "value": values.get(row["id"]), "doubtful": bool(measured.values["doubtful"].get(row["id"]))}
             for row in page["rows"]
         ]
-        return {"charts": charts, "notes": [counts, *_word_divergences(sets), *notes], **page}
+        table = [list(map(clean, line)) for line in versions.tabulate_groups(groups)]
+        notes = [counts, *_word_preferences(version, against), *_word_divergences(found.sets), *found.notes]
+        return {"charts": charts, "notes": notes, "by": by, "groupings": list(groupings), "groups": table, **page}
 
     def compare_versions(
         self, old: StepVersion, new: StepVersion, asked: Mapping[str, str], *, embed: bool
@@ -123,7 +155,8 @@ class Measurer:
         """Return the edits, the table of measures, the rows' counts by kind of difference, and a page of the rows of
         one `kind`, or of all that differ."""
         encoder = versions.name_encoder(new.steps) * embed
-        (before, _, notes), (after, _, _) = (self._measure(side, RAW, encoder) for side in (old, new))
+        sides = [self._measure(side, RAW, encoder) for side in (old, new)]
+        before, after, notes = sides[0].rows, sides[1].rows, sides[0].notes
         found = versions.compare_versions(before, after)
         kinds = [asked["kind"]] if asked.get("kind") in KINDS else [kind for kind in KINDS if kind != "same"]
         kind_of = {row_id: kind for kind in kinds for row_id in found.rows[kind]}
@@ -145,8 +178,8 @@ class Measurer:
 
         def measure(steps: list[StepVersion]) -> list[RowMeasures]:
             found = [self._measure(each, RAW, versions.name_encoder(steps[-1].steps) * embed) for each in steps]
-            notes.extend(dict.fromkeys(note for *_, missing in found for note in missing))
-            return [measured for measured, *_ in found]
+            notes.extend(dict.fromkeys(note for each in found for note in each.notes))
+            return [each.rows for each in found]
 
         table = versions.tabulate_points(versions.compare_points(store, points, name, measure))
         return {"step": name, "table": table, "notes": notes}
@@ -174,9 +207,21 @@ def bin_rows(measured: RowMeasures, measure: str) -> tuple[list[float], list[lis
 def _word_divergences(sets: Sequence[Row]) -> list[str]:
     return [
         f"Embedding divergence, {DIVERGENCES[row['name']]}: {numbers.decimal(row['value'])} "
-        f"({numbers.p_said(row['detail']['p'])}, n {row['n']:,})."
+        f"({numbers.p_said(row['detail']['p'])}, n {row['n']:,}). {describe_scale(row)}".rstrip()
         for row in sets
         if row["name"] in DIVERGENCES and row["value"] is not None
+    ]
+
+
+def _word_preferences(version: StepVersion, against: str) -> list[str]:
+    labels = [each for step in version.lineage for each in version.store.preferences(step["fingerprint"], against)]
+    if not labels:
+        return []
+    pairs = read_pairs(version.store, version.step["fingerprint"], against)
+    return [
+        f"Blind labels, {preference.MEANINGS[row['name']][0]}: {versions.word_measure(row)}, n {row['n']:,}."
+        for row in preference.measure(pairs, labels=preference.Labels(labels))
+        if row["name"].endswith("_wins")
     ]
 
 

@@ -11,12 +11,14 @@ from typing import Any
 from refinery.checks.faithfulness import Doubt
 from refinery.diagnostics._verdicts import read_doubt
 from refinery.errors import UserError
+from refinery.records import ONLY_READ, PASSED_ON
 from refinery.store import costs, history
 from refinery.store.history import Shown, named
 from refinery.store.outcomes import ACTION, REASON, outcome
 from refinery.store.store import Row, Store
 from refinery.text.words import find_pieces
 from reports.blocks import clean, shorten
+from reports.scores import describe_scores
 
 PAGE = 50
 """Rows that are sent at a time."""
@@ -29,7 +31,7 @@ ID = 6
 SAMPLED = 20_000
 """How many evenly spaced rows are sampled to find out which scores a step recorded."""
 BINS = 40
-ORIGIN = ("file", "heading", "support")
+ORIGIN = ("file", "heading", "support", "passage")
 BEHIND = 5
 """Maximum training rows shown with a lost item."""
 _PATH = re.compile(r'\$(\."(?:[^"\\]|\\.)*"|\[\*\])+')
@@ -106,13 +108,15 @@ class Wanted:
     down: bool = False
     """The highest first."""
     first: int = 0
+    around: str = ""
+    """A row's id: if the query has it, the page is the one that holds it."""
 
     @classmethod
     def of(cls, asked: Mapping[str, str]) -> Wanted:
         """Parse URL query parameters."""
         try:
             bounds = [Bound.of(each) for each in json.loads(asked.get("bounds") or "[]")]
-            texts = {name: asked.get(name, "") for name in ("step", "action", "reason", "search", "order")}
+            texts = {name: asked.get(name, "") for name in ("step", "action", "reason", "search", "order", "around")}
             return cls(**texts, bounds=bounds, down="down" in asked, first=max(0, int(asked.get("first") or 0)))
         except (ValueError, TypeError, KeyError, AttributeError) as error:
             raise UserError(f"not a filter: {error}") from None
@@ -124,27 +128,47 @@ def page(store: Store, steps: Sequence[Row], wanted: Wanted) -> dict[str, Any]:
     where, params = _where(step, wanted)
     scores = _Scores.at(wanted.order) if wanted.order else _Scores("[NULL]", [])
     value = f"list_{'max' if wanted.down else 'min'}({scores.numbers})"
+    order = f"value {'DESC' if wanted.down else 'ASC'} NULLS LAST, position"
+    first = wanted.first
+    if wanted.around:
+        sql = f"""SELECT row_number() OVER (ORDER BY {order}) - 1 AS place
+                  FROM (SELECT example_id, position, {value} AS value FROM {scores.rows} WHERE {where})
+                  QUALIFY example_id = ?"""
+        for found_at in store.query(sql, [*scores.given, *params, wanted.around]):
+            first = found_at["place"] // PAGE * PAGE
     sql = f"""WITH found AS MATERIALIZED (SELECT position, {value} AS value FROM {scores.rows} WHERE {where})
               SELECT (SELECT count(*) FROM found) AS total, position, value FROM found
-              ORDER BY value {"DESC" if wanted.down else "ASC"} NULLS LAST, position LIMIT {PAGE} OFFSET ?"""
-    places = store.query(sql, [*scores.given, *params, wanted.first])
+              ORDER BY {order} LIMIT {PAGE} OFFSET ?"""
+    places = store.query(sql, [*scores.given, *params, first])
     if not places:
         sql = f"SELECT count(*) AS n FROM outcomes o WHERE {where}"
-        total = store.query(sql, params)[0]["n"] if wanted.first else 0
-        return {"total": total, "first": wanted.first, "rows": []}
+        total = store.query(sql, params)[0]["n"] if first else 0
+        return {"total": total, "first": first, "rows": []}
     at = {row["position"]: row["value"] for row in places}
     sql = """SELECT * FROM outcomes WHERE step = ? AND position BETWEEN ? AND ?
              AND position IN (SELECT unnest(?::BIGINT[])) ORDER BY position"""
     found = store.query(sql, [step["fingerprint"], min(at), max(at), list(at)])
-    order = list(at)
-    ordered = sorted(found, key=lambda row: order.index(row["position"]))
+    positions = list(at)
+    ordered = sorted(found, key=lambda row: positions.index(row["position"]))
     shown = history.shown(store, [step, *steps], ordered)
     rows = [{**_glimpse(one), "value": at[row["position"]]} for one, row in zip(shown, ordered, strict=True)]
-    return {"total": places[0]["total"], "first": wanted.first, "rows": rows}
+    return {"total": places[0]["total"], "first": first, "rows": rows}
+
+
+def list_ids(store: Store, steps: Sequence[Row], wanted: Wanted) -> set[str]:
+    """Return all rows that the query shows."""
+    where, params = _where(named(steps, wanted.step), wanted)
+    return {row["example_id"] for row in store.query(f"SELECT example_id FROM outcomes o WHERE {where}", params)}
+
+
+def find_page(ids: Sequence[str], asked: Mapping[str, str]) -> int:
+    """Return where the page begins that was asked for, as `page` does."""
+    wanted = Wanted.of(asked)
+    return ids.index(wanted.around) // PAGE * PAGE if wanted.around in ids else wanted.first
 
 
 def _where(step: Row, wanted: Wanted) -> tuple[str, list[Any]]:
-    conditions, params = ["step = ?"], [step["fingerprint"]]
+    conditions, params = ["step = ?", "o.reason <> ?"], [step["fingerprint"], ONLY_READ]
     for column, value in ((ACTION, wanted.action), (REASON, wanted.reason)):
         if value:
             conditions.append(f"{column} = ?")
@@ -173,8 +197,13 @@ _SEARCH = """example_id IN (
 def _glimpse(row: Shown) -> dict[str, Any]:
     text = row.response if row.response is not None else row.before
     short = {"question": row.question or "", "text": text or ""}
-    plain = {name: getattr(row, name) for name in ("id", "action", "reason", "transient")}
+    plain = {name: getattr(row, name) for name in ("id", "reason", "transient")} | {"action": _name_action(row)}
     return plain | {name: clean(shorten(text, GLIMPSE)[0]) for name, text in short.items()}
+
+
+def _name_action(row: Shown) -> str:
+    """A passage that gave way to its questions is not shown as lost."""
+    return "passed_on" if row.action == "dropped" and row.reason in PASSED_ON else row.action
 
 
 def behind(store: Store, steps: Sequence[Row], checkpoint: str, benchmark: str, item: str) -> list[dict[str, Any]]:
@@ -262,7 +291,8 @@ class Beside:
 
 
 def row(store: Store, steps: Sequence[Row], example_id: str, at: str = "") -> dict[str, Any]:
-    """Return a row's full history through the graph, preceded by its ancestors', and the rows made from it.
+    """Return a row's full history through the graph, preceded by its ancestors', and the rows made from it. Of an
+    ancestor, the steps that only passed it on are left out.
 
     `beside` diffs the reference against the response at the step `at` (default: the last), or against the rejected text
     if the row fell back or was dropped there.
@@ -274,6 +304,8 @@ def row(store: Store, steps: Sequence[Row], example_id: str, at: str = "") -> di
     given_up = here.is_rejected
     refined = here.before if given_up else here.response
     made = history.made_from(store, steps, last)
+    begun = {one.id: one for one in reversed(ways)}
+    shortened = [one for one in ways if one.id == last or one is begun[one.id] or one.action != "kept"]
     return {
         "id": last,
         "at": here.step,
@@ -281,7 +313,7 @@ def row(store: Store, steps: Sequence[Row], example_id: str, at: str = "") -> di
         "beside": marked(whole(here.reference), whole(refined)),
         "doubt": word_doubt(read_doubt(store, named(steps, here.step)["fingerprint"], own[: own.index(here) + 1])),
         "origin": _read_origin(store, steps, own),
-        "ways": [_plain(one) for one in ways],
+        "ways": [_plain(one) for one in shortened],
         "made": made[:PAGE],
         "made_in_all": len(made),
         "costs": [_readable(each) for each in costs.of_rows(store, [last]).get(last, [])],
@@ -317,7 +349,9 @@ def _readable(cost: Row) -> Row:
 def _plain(one: Shown) -> dict[str, Any]:
     found = asdict(one)
     texts = {name: None if found[name] is None else whole(found[name]) for name in TEXTS}
-    return {**found, **texts, "is_rejected": one.is_rejected, "candidates": [whole(text) for text in one.candidates]}
+    about = {"action": _name_action(one), "is_rejected": one.is_rejected, "other": one.scores.get("other")}
+    words = [whole(each) for each in describe_scores({k: v for k, v in one.scores.items() if k != "other"})]
+    return {**found, **texts, **about, "words": words, "candidates": [whole(text) for text in one.candidates]}
 
 
 TEXTS = ("question", "reference", "before", "response", "detail")

@@ -1,19 +1,20 @@
 """The server of `refinery view`: one page, and a JSON API over the stores that it shows."""
 
-from collections.abc import Mapping, Sequence
+import json
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
-from functools import cache
-from importlib.resources import files
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
-from refinery.errors import UserError
+from refinery.errors import UserError, one_line
 from refinery.errors.secrets import mask_spec
 from refinery.graph.points import PointSteps, have_same_rows, read_points
 from refinery.graph.row_totals import count_authors, describe_authors
 from refinery.records import json_bytes
+from refinery.spec.auto.review import list_delivered
 from refinery.spec.spec import Spec
 from refinery.spec.yaml import read_text
 from refinery.store import costs
@@ -21,10 +22,11 @@ from refinery.store.database import Held
 from refinery.store.history import Funnel, funnel, named
 from refinery.store.runs import holder, status_of
 from refinery.store.store import Row, Store
-from reports.formats.html import colours
 from reports.versions import StepVersion, find_last_step, list_step_versions
-from reports.view import items, measures, rows, space, thresholds
+from reports.view import items, measures, page, rows, thresholds
+from reports.view.label import Labelling
 from reports.view.loopback import Handler, Loopback
+from reports.view.review import Deciding, Queues, Review, Undoing
 
 POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "
@@ -41,6 +43,8 @@ class Run:
     spec: Spec | None = None
     point: str = ""
     """Shows only the points of the matrix that fit this `--point`."""
+    reviewed: Spec | None = None
+    """The spec whose decisions are read and written; it may be known although a store was named."""
 
     def read_points(self) -> list[PointSteps]:
         points = read_points(self.store, self.spec, self.point)
@@ -57,7 +61,7 @@ class Run:
 
     @property
     def stamp(self) -> str:
-        """A version stamp that changes whenever the store is written to, or a run starts or ends."""
+        """A version stamp that changes whenever the store or the decisions are written to, or a run starts or ends."""
         try:
             seen = self.store.path.stat()
         except OSError as error:
@@ -65,7 +69,22 @@ class Run:
         logged = 0
         with suppress(OSError):  # there is a write-ahead log only during a run
             logged = Path(f"{self.store.path}.wal").stat().st_size
-        return f"{seen.st_mtime_ns}-{seen.st_size}-{logged}-{(holder(self.store) or {}).get('pid', '')}"
+        file = self.reviewed and self.reviewed.decisions_file
+        decided = file.stat().st_mtime_ns if file and file.exists() else 0
+        return f"{seen.st_mtime_ns}-{seen.st_size}-{logged}-{(holder(self.store) or {}).get('pid', '')}-{decided}"
+
+    def find_reviewed(self, point: PointSteps) -> tuple[Row, Path]:
+        """Return the step to review, and the file of decisions. During a run it is that of the run before."""
+        if self.reviewed is None or self.reviewed.decisions_file is None:
+            raise UserError(
+                "Decisions are kept beside the spec, so name that in place of the store: refinery view SPEC"
+            )
+        for name in list_delivered(self.reviewed)[-1:]:
+            current = [step for step in point.steps if step["name"] == name and step["status"] == "complete"]
+            earlier = (each.step for each in list_step_versions(self.store, point.point.id, name))
+            if step := next(iter(current), None) or next(earlier, None):
+                return step, self.reviewed.decisions_file
+        raise UserError("No rows are ready for review yet: `refinery run` makes them.")
 
     def state(self) -> dict[str, Any]:
         """Return the data of `refinery status`, the checkpoints that have items, and the number of known costs.
@@ -92,15 +111,16 @@ class Run:
 
 
 Asked = Mapping[str, str]
-MEASURING = ("diagnostics", "versions_compared", "points")
+MEASURING = ("diagnostics", "versions_compared", "points", "space")
 
 
 class Views(Loopback):
-    """`framed`: allow other pages, such as a notebook, to embed it in a frame. They still need its URL."""
+    """`framed`: allow other pages, such as a notebook, to embed it in a frame. They still need its URL.
+    `labelling`: what the view Label asks, with which the page then opens."""
 
-    def __init__(self, runs: Sequence[Run], port: int = 0, *, framed: bool = False):
-        self.runs, self.framed = list(runs), framed
-        self.measurer = measures.Measurer()
+    def __init__(self, runs: Sequence[Run], port: int = 0, *, framed: bool = False, labelling: Labelling | None = None):
+        self.runs, self.framed, self.labelling = list(runs), framed, labelling
+        self.measurer, self.queues = measures.Measurer(), Queues()
         super().__init__(Viewing, port)
 
     def answer(self, what: str, asked: Asked) -> Any:
@@ -111,11 +131,21 @@ class Views(Loopback):
         run, name, param = self._run(asked.get("run", "")), asked.get("step", ""), asked.get("param", "")
         if what in MEASURING:  # may take a minute, for which a run must not wait
             return self._measure(what, run, asked)
+        if what == "review":
+            return self._open_review(asked).list_page()
+        if what == "review_row":
+            return self._open_review(asked).describe_row(asked.get("id", ""))
+        if what == "label" and self.labelling:
+            return self.labelling.describe(self.labelling.read_answers())
         with run.store.held():  # open the file once for all reads
             store, steps = run.store, run.read_point(asked.get("point", "")).steps
             match what:
                 case "runs":
-                    return {"stamp": stamp, "runs": [each.state() for each in self.runs]}
+                    return {
+                        "stamp": stamp,
+                        "runs": [each.state() for each in self.runs],
+                        "labels": bool(self.labelling),
+                    }
                 case "rows":
                     return rows.page(store, steps, rows.Wanted.of(asked))
                 case "row":
@@ -132,8 +162,6 @@ class Views(Loopback):
                     at = _number(asked.get("at", ""))
                     line = thresholds.setting(*run.written(), named(steps, name), param, f"{at:.10g}")
                     return {**thresholds.beside(store, steps, name, param, at), "line": line}
-                case "space":
-                    return space.space(store, steps, name)
                 case "versions":
                     return [[key, version.label] for key, version in self._list_versions(name).items()]
                 case "row_versions":
@@ -150,6 +178,30 @@ class Views(Loopback):
                     return rows.behind(trained.store, its.steps, trained.fingerprint, *item)
         raise UserError(f'nothing is called "{what}"')
 
+    def write(self, what: str, asked: Asked, body: bytes) -> Any:
+        """Save what the page sends. Raises UserError if nothing was saved."""
+        try:
+            if what == "decide":
+                return self._open_review(asked).decide(Deciding.model_validate_json(body))
+            if what == "undo":
+                return self._open_review(asked).undo(Undoing.model_validate_json(body))
+            if what == "label" and self.labelling:
+                return self.labelling.save(json.loads(body))
+        except ValueError as error:
+            raise UserError(f"nothing was saved: {one_line(error)}") from None
+        raise UserError(f'nothing is called "{what}"')
+
+    def _open_review(self, asked: Asked) -> Review:
+        run = self._run(asked.get("run", ""))
+        with run.store.held():
+            point = run.read_point(asked.get("point", ""))
+            step, file = run.find_reviewed(point)
+
+        def list_filtered() -> set[str]:
+            return rows.list_ids(run.store, point.steps, rows.Wanted.of(dict(parse_qsl(asked["within"]))))
+
+        return Review(self.queues.open(run.store, step), file, run.store, asked, list_filtered)
+
     def _measure(self, what: str, run: Run, asked: Asked) -> Any:
         name, embed = asked.get("step", ""), "embed" in asked
         if what == "points":
@@ -157,6 +209,8 @@ class Views(Loopback):
         if what == "versions_compared":
             return self.measurer.compare_versions(*self._find_versions(asked), asked, embed=embed)
         version = StepVersion("", run.store, run.read_point(asked.get("point", "")).steps, name)
+        if what == "space":
+            return self.measurer.map_step(version)
         return self.measurer.describe_steps(version, asked, embed=embed)
 
     def _list_versions(self, name: str) -> dict[str, StepVersion]:
@@ -198,14 +252,11 @@ def _number(text: str) -> float:
 
 # ---- the page
 
-
-@cache
-def _file(name: str) -> str:
-    text = files("reports.view").joinpath(name).read_text("utf-8")
-    return colours() + text if name.endswith(".css") else text
-
-
-PAGE = {"": ("view.html", "text/html"), "view.css": ("view.css", "text/css"), "view.js": ("view.js", "text/javascript")}
+PAGE: dict[str, tuple[Callable[[], str], str]] = {
+    "": (partial(page.read_file, "view.html"), "text/html"),
+    "view.css": (page.read_style, "text/css"),
+    "view.js": (page.read_scripts, "text/javascript"),
+}
 
 
 class Viewing(Handler):
@@ -214,17 +265,28 @@ class Viewing(Handler):
     def do_GET(self) -> None:
         if (rest := self.asked()) is None:
             return
-        policy = POLICY if self.server.framed else f"{POLICY}; frame-ancestors 'none'"
-        headers = {"Content_Security_Policy": policy} | ({"X_Frame_Options": ""} if self.server.framed else {})
         if rest in PAGE:
-            name, kind = PAGE[rest]
-            return self.send(200, _file(name), f"{kind}; charset=utf-8", **headers)
-        address = urlsplit(rest)
+            read, kind = PAGE[rest]
+            return self.send(200, read(), f"{kind}; charset=utf-8", **self._list_headers())
+        self._reply(rest, self.server.answer)
+
+    def do_POST(self) -> None:
+        if (rest := self.asked()) is not None and (body := self.read_body()) is not None:
+            self._reply(rest, partial(self.server.write, body=body))
+
+    def _list_headers(self) -> dict[str, str]:
+        if self.server.framed:
+            return {"Content_Security_Policy": POLICY, "X_Frame_Options": ""}
+        return {"Content_Security_Policy": f"{POLICY}; frame-ancestors 'none'"}
+
+    def _reply(self, rest: str, answer: Callable[[str, Asked], Any]) -> None:
+        address, headers = urlsplit(rest), self._list_headers()
         try:
-            found = self.server.answer(address.path, dict(parse_qsl(address.query)))
+            found = answer(address.path, dict(parse_qsl(address.query)))
         except UserError as error:  # a writing run locks the file briefly; the page retries
             return self.send(503 if isinstance(error, Held) else 400, str(error), **headers)
         except ModuleNotFoundError as error:
             return self.send(400, f"this needs {error.name}, which is not installed", **headers)
-        self.send(200 if found is not None else 204, json_bytes(found) if found is not None else "",
-                  "application/json", **headers)  # fmt: skip
+        if found is None:
+            return self.send(204, "", "application/json", **headers)
+        self.send(200, json_bytes(found), "application/json", **headers)

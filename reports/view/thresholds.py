@@ -108,6 +108,9 @@ def setting(text: str, file: str, step: Row, param: str, value: str) -> dict[str
     known = thresholds_of(step)
     others = [other for other, why in known.items() if isinstance(why, str) and f"sets {param}," in why]
     found: dict[str, Any] = {"instead": next((o for o in others if step["params"].get(o) is not None), None)}
+    if (varied := nodes.get(("matrix", ".".join(path)))) is not None:  # it overrules the step's own line
+        place = varied.start_mark
+        return found | {"file": Path(file).name, "line": place.line, "text": f"{'.'.join(path)}: [{value}]"}
     if (node := nodes.get(path)) is not None and isinstance(node, yaml.ScalarNode):
         start, end = node.start_mark, node.end_mark
         if start.line == end.line:

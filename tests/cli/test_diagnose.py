@@ -18,15 +18,18 @@ import yaml
 
 from refinery.cli import diagnose, main
 from refinery.cli.diagnose import diagnosis
-from refinery.cli.label import Server, _sheet, page
+from refinery.cli.label import _sheet
 from refinery.diagnostics._judging import differing, first_side, items
 from refinery.diagnostics._pairs import read_pairs
 from refinery.errors import UserError
 from refinery.graph.run import run_graph
 from refinery.pipeline.diagnose import Diagnosis, diagnose_steps
+from refinery.pipeline.view import seen
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
+from reports.view.label import Labelling
+from reports.view.server import Views
 
 ROOT = Path(__file__).parents[2]
 
@@ -174,7 +177,7 @@ def sheet(lab):
 
 @pytest.fixture
 def server(sheet):
-    running = Server(*sheet, "me", 0)
+    running = Views([seen(sheet[0])], labelling=Labelling(*sheet, "me"))
     thread = threading.Thread(target=running.serve_forever, args=(0.01,), daemon=True)
     thread.start()
     yield running
@@ -184,6 +187,7 @@ def server(sheet):
 
 def send(address, data=None, host=None):
     request = urllib.request.Request(address, data=None if data is None else json.dumps(data).encode())
+    request.add_header("Origin", "/".join(address.split("/")[:3]))
     if host:
         request.add_header("Host", host)
     try:
@@ -219,29 +223,30 @@ def test_equal_texts_are_not_judged(lab):
 
 def test_an_answer_is_saved_as_it_comes(server, sheet):
     store, made, _ = sheet
-    text = send(server.address)[1]
-    shown = data_of(text)
+    shown = json.loads(send(server.address + "label")[1])
     assert len(shown["items"]) == 12 and "raw" not in json.dumps([list(item) for item in shown["items"]])
     item = shown["items"][0]
     answer = {"id": item["id"], "turn": 0, "choice": "a"}
-    assert send(f"http://127.0.0.1:{server.server_address[1]}{shown['post']}", answer) == (200, "saved")
+    assert send(server.address + "label", answer)[0] == 200
     (row,) = [r for r in store.preferences(made.step, made.against) if r["example_id"] == item["id"]]
     pair = made.pairs[item["id"]]
     assert {"raw": pair.raw, "refined": pair.refined}[row["choice"]] == item["a"]
     assert (row["rater"], row["kind"]) == ("me", "human")
-    assert data_of(send(server.address)[1])["answers"][f"{item['id']} 0"] == "a"  # a page opened again goes on
-    send(server.address + "answer", {**answer, "choice": "tie"})
+    assert (
+        json.loads(send(server.address + "label")[1])["answers"][f"{item['id']} 0"] == "a"
+    )  # a page opened again goes on
+    send(server.address + "label", {**answer, "choice": "tie"})
     assert [r["choice"] for r in store.preferences(made.step) if r["example_id"] == item["id"]] == ["tie"]
 
 
 def test_only_the_page_itself_is_answered(server):
     port = server.server_address[1]
     assert send(f"http://127.0.0.1:{port}/")[0] == 404
-    assert send(f"http://127.0.0.1:{port}/{'x' * 22}/answer", {})[0] == 404
+    assert send(f"http://127.0.0.1:{port}/{'x' * 22}/label", {})[0] == 404
     assert send(server.address, host=f"evil.example:{port}")[0] == 404
     assert server.server_address[0] == "127.0.0.1"
     for wrong in ([], {"id": "x", "turn": 0, "choice": "a"}, {"id": "x"}, "text"):
-        assert send(server.address + "answer", wrong)[0] == 400
+        assert send(server.address + "label", wrong)[0] == 400
 
 
 @pytest.mark.slow
@@ -264,9 +269,9 @@ def test_one_file_holds_everything_and_its_answers_are_read(lab, tmp_path):
 
 
 def test_texts_cannot_leave_their_place(sheet):
-    _, made, asked = sheet
+    store, made, asked = sheet
     hostile = type(asked[0])("x", "</script><script>alert(1)</script>", "<!--", "\u2028", 0)
-    text = page(made, [hostile], {})
+    text = Labelling(store, made, [hostile], "me").format_file()
     assert text.count("<script") == 2 and data_of(text)["items"][0]["question"] == hostile.question
 
 

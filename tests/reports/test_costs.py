@@ -3,10 +3,8 @@
 import shutil
 from types import SimpleNamespace
 
-import numpy as np
 import pytest
 
-from refinery.models.encoder import text_key
 from refinery.store import costs
 from refinery.store.history import latest
 from refinery.store.store import Store
@@ -16,7 +14,7 @@ from reports.sections import attribution
 from reports.view import rows, space
 from reports.view.rows import Bound, Wanted
 from tests.cli_tools import call
-from tests.reports.conftest import HOSTILE
+from tests.review.ferry import WordEncoder
 
 
 def with_costs(store: Store) -> SimpleNamespace:
@@ -68,14 +66,10 @@ def test_a_lost_item_stands_beside_the_rows_that_are_like_it(known: SimpleNamesp
 
 
 def test_the_map_knows_them(known: SimpleNamespace) -> None:
-    seen = [example for step in ("rewritten", "close") for example in known.store.examples(step)]
-    texts = sorted({text for example in seen for text in (example.answer, example.response)} - {HOSTILE})
-    vectors = np.random.default_rng(0).normal(size=(len(texts), 8)).astype(np.float32)
-    known.store.add_embeddings("encoder", list(map(text_key, texts)), vectors)
-    found = space.space(known.store, known.steps, "close")
+    found = space.map_rows(known.store, known.store.called("close"), WordEncoder())
     places = {point["id"]: point["place"] for point in found["points"] if "place" in point}
     expected = {each: round(place / 24, 4) for place, each in enumerate(known.costs, 1)}
-    assert found["trained"] == "sft_raw seed 1" and places.items() <= expected.items() and len(places) == 23
+    assert found["trained"] == "sft_raw seed 1" and places.items() <= expected.items() and len(places) == 24
     assert {point["lost"] for point in found["points"] if "lost" in point} == {"toy_facts"}
 
 

@@ -19,7 +19,6 @@ import yaml
 
 import refinery
 from refinery.errors import UserError
-from refinery.models.encoder import text_key
 from refinery.records import Outcome
 from refinery.store import database
 from refinery.store.history import latest
@@ -29,21 +28,17 @@ from reports.view.rows import Bound, Wanted
 from reports.view.server import Run, Views
 from tests.cli_tools import call
 from tests.reports import conftest as made
+from tests.review.ferry import WordEncoder
 
 COSINE, COSINES = '$."cosine"', '$."cosines"[*]'
 
 
 @pytest.fixture(scope="module")
 def seen(toy: SimpleNamespace, tmp_path_factory: pytest.TempPathFactory) -> SimpleNamespace:
-    """The toy run with a vector for every answer but one: `.store`, `.steps`, `.outcomes` of the step `close`."""
+    """A copy of the toy run: `.store`, `.steps`, `.outcomes` of the step `close`."""
     path = tmp_path_factory.mktemp("seen") / "toy.duckdb"
     shutil.copy(toy.store.path, path)
     store = Store(path)
-    texts = {text for step in ("rewritten", "close") for e in store.examples(step) for text in (e.answer, e.response)}
-    texts -= {made.HOSTILE}
-    vectors = np.random.default_rng(0).normal(size=(len(texts), 8))
-    vectors /= np.linalg.norm(vectors, axis=1, keepdims=True)
-    store.add_embeddings("encoder", [text_key(text) for text in sorted(texts)], vectors.astype(np.float32))
     steps = latest(store)
     return SimpleNamespace(store=store, steps=steps, outcomes=store.outcomes(store.called("close")), path=path)
 
@@ -210,20 +205,24 @@ def test_lost_and_gained_items_are_those_of_the_samples(seen: SimpleNamespace) -
     )
 
 
-def test_the_map_shows_vectors_of_the_store_on_their_principal_axes(seen: SimpleNamespace) -> None:
-    found = space.space(seen.store, seen.steps, "close")
-    assert found["rows"] == 48 and len(found["points"]) == 47  # the hostile answer has no vector
-    vectors = np.random.default_rng(1).normal(size=(60, 5)) * [1, 2, 3, 4, 5]
-    places, shown = space.on_two_axes(vectors)
-    left, sizes, _ = np.linalg.svd(vectors - vectors.mean(0), full_matrices=False)
-    assert np.abs(places) == pytest.approx(np.abs(left[:, :2] * sizes[:2]), abs=1e-3)
-    assert shown == pytest.approx((sizes[:2] ** 2).sum() / (sizes**2).sum())
-    by_id = {outcome.example_id: outcome for outcome in seen.outcomes}
+def test_the_map_has_each_delivered_row_and_one_that_fell_back_lies_at_its_reference(seen: SimpleNamespace) -> None:
+    found = space.map_rows(seen.store, seen.store.called("close"), WordEncoder())
+    rows = {outcome.example_id: outcome.example for outcome in seen.outcomes if outcome.example}
+    assert found["rows"] == len(found["points"]) == len(rows) and any(row.fell_back for row in rows.values())
     for point in found["points"]:
-        example = by_id[point["id"]].example
-        if point["action"] == "kept" and point["reason"] == "ok":
-            pair = seen.store.embeddings("encoder", [text_key(example.answer), text_key(example.response)])
-            assert point["cosine"] == pytest.approx(float(np.dot(*pair.values())), abs=1e-4)
+        row = rows[point["id"]]
+        if row.fell_back:
+            assert point["refined"] == point["raw"] and "cosine" not in point
+        elif "cosine" in point:
+            cosine = float(np.dot(*WordEncoder().encode([row.answer, row.response])))
+            assert point["cosine"] == pytest.approx(cosine, abs=1e-4)
+
+
+def test_the_line_for_a_threshold_that_the_matrix_varies_is_the_matrix_own() -> None:
+    text = "graph:\n  close: {op: semantic_filter, min_cosine: 0.8}\nmatrix:\n  graph.close.min_cosine: [0.7, 0.9]\n"
+    step = {"name": "close", "op": "semantic_filter", "params": {"min_cosine": 0.7}}
+    line = thresholds.setting(text, "spec.yaml", step, "min_cosine", "0.75")
+    assert (line["line"], line["text"]) == (4, "graph.close.min_cosine: [0.75]")
 
 
 # ---- the server

@@ -8,14 +8,13 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import numpy as np
 import pytest
 
 import refinery
-from refinery.models.encoder import text_key
 from refinery.store.store import Store
 from tests.reports.test_browser import CHROMIUM, Tab, tab
 from tests.reports.test_costs import with_costs
+from tests.review.ferry import WordEncoder
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(CHROMIUM is None, reason="no chromium")]
 
@@ -143,13 +142,12 @@ def grow(store: Store, rows: int) -> None:
     )
 
 
-def test_every_view_by_keyboard(toy: SimpleNamespace, tmp_path: Path) -> None:
+def test_every_view_by_keyboard(toy: SimpleNamespace, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "toy.duckdb"
     path.write_bytes(toy.store.path.read_bytes())
     store = Store(path)
-    texts = list({text for e in store.examples("close") for text in (e.answer, e.response)})
-    vectors = np.random.default_rng(0).normal(size=(len(texts), 8)).astype(np.float32)
-    store.add_embeddings("encoder", list(map(text_key, texts)), vectors / np.linalg.norm(vectors, axis=1)[:, None])
+    monkeypatch.setattr("reports.view.measures.Encoder", WordEncoder)
+    monkeypatch.setattr("refinery.diagnostics.embedding.LIMIT", 300)
     known = with_costs(store)
     grow(store, 100_000)
     assert sum(row["n"] for row in store.funnel(store.called("source"))) == 100_000

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from refinery.data.formats.write_back import write_back
+from refinery.data.formats.write_back import Removed, write_back
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import read_source
-from tests.write_back.samples import FORMATS, OBJECTS, Format, Rows, draw_rows, draw_text, unify_line_ends
+from refinery.errors import UserError
+from tests.write_back.samples import FORMATS, OBJECTS, Format, Rows, decode, draw_rows, draw_text, unify_line_ends
 
 SEEDS = range(12)
 
@@ -101,3 +102,24 @@ def test_a_folder_of_all_formats_keeps_answers_with_their_rows(whole: bool) -> N
         assert names[0] - names[1] == {Path("test.jsonl")} and not notes
     else:
         assert "parts/4.json" in notes[0] and "parts/2.json" not in notes[0] and "--whole" in notes[0]
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_a_dropped_row_leaves_the_file_or_is_refused(name: str) -> None:
+    kind = FORMATS[name]
+    for seed in SEEDS[:4] if name == "parquet" else SEEDS:
+        rows, to = draw_rows(seed, are_typed=False), Path(f"new{kind.suffix}")
+        answers, expected = draw_answers(rows, seed)
+        gone = random.Random(seed).sample(range(len(rows)), random.Random(seed).randint(1, len(rows) - 2))
+        answers = [Removed() if number in gone else answer for number, answer in enumerate(answers)]
+        given = save(kind, "given", rows, seed)
+        is_in_brackets = name == "yaml" and decode(given)[1].split("\n")[1].startswith("[")
+        if is_in_brackets or name in ("index", "split", "lists", "columns"):
+            with pytest.raises(UserError, match="a dropped row"):
+                write_back(SourceSpec(path=str(given)), answers, to, whole=kind.whole)
+            continue
+        write_back(SourceSpec(path=str(given)), answers, to, whole=kind.whole)
+        assert kind.read(to), "its own library still reads it"
+        left = save(kind, "expected", [row for number, row in enumerate(expected) if number not in gone], seed)
+        new, wanted = ([row.example.meta for row in read_source(SourceSpec(path=str(each)))] for each in (to, left))
+        assert [unify_line_ends(row["answer"]) for row in new] == [unify_line_ends(row["answer"]) for row in wanted]

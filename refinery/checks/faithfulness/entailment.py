@@ -29,7 +29,7 @@ async def check_claims(
         return Checked("entailment", None, 1.0)
     first_readings = await models[0]([(claim.premises[0], claim.statement.wording) for claim in claims])
     doubted = _place_doubts(doubts, claims)
-    lowest = 1.0
+    lowest, weakest = 1.0, None
 
     def rank(index: int) -> tuple[bool, float]:
         """A contradiction fails both ways, and the response's sentence is the one to show."""
@@ -43,8 +43,9 @@ async def check_claims(
             change: Change = "contradicted" if _is_opposed(claim, contradiction) else claim.change
             own = Doubt("not_entailed", change, claim.statement.sentence)
             return Checked("entailment", doubt or own, entailment)
-        lowest = min(lowest, entailment)
-    return Checked("entailment", None, lowest)
+        if entailment < lowest:
+            lowest, weakest = entailment, Doubt("not_entailed", claim.change, claim.statement.sentence)
+    return Checked("entailment", None, lowest, weakest=weakest)
 
 
 def _is_opposed(claim: Claim, contradiction: float) -> bool:

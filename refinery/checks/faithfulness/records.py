@@ -73,6 +73,8 @@ class Checked:
     """That of the least supported sentence."""
     is_unchecked: bool = False
     """A model should have read it, but none can."""
+    weakest: Doubt | None = None
+    """The least supported sentence of a text that passes."""
 
     def find_reason(self, unchecked: Literal["reject", "pass"]) -> str | None:
         """Return why the text is rejected, or None."""

@@ -11,7 +11,13 @@ from refinery.errors import UserError, check_known, did_you_mean
 from refinery.graph.points import PointSteps, choose_point, read_points
 from refinery.graph.steps import has_params
 from refinery.ops.pairs import noting, pairs_of
-from refinery.pipeline.stored_spec import resolve_run
+from refinery.pipeline.stored_spec import find_spec, resolve_run
+from refinery.records import Outcome
+from refinery.review.applying import OP, REASONS, decide_rows, overrule
+from refinery.review.decisions import read_decisions
+from refinery.review.matching import describe_stale, match_decisions
+from refinery.review.rows import list_rows
+from refinery.spec.auto.review import list_delivered
 from refinery.spec.spec import Spec
 from refinery.store.store import Row, Store
 
@@ -54,6 +60,9 @@ def export(
     points = read_points(store, spec, point)
     chosen = choose_point(points, step)
     row = _step(store, chosen, step)
+    decided, notes = _decide(store, chosen, spec or find_spec(store), row)
+    if row["op"] == OP and decided is not None:  # the file may have changed since that step ran
+        row = store.step(row["upstream"][0]) or row
     called = {each["fingerprint"]: each["name"] for each in chosen.steps}
     info = exporting.about(store, row["fingerprint"], {**called, row["fingerprint"]: step})
     left_out: dict[str, str] = {}
@@ -61,13 +70,35 @@ def export(
         rows = noting(pairs_of(store, row["fingerprint"], min_difference), left_out)
     else:
         rows = (outcome for _, outcome in store.stream(row["fingerprint"]))
+    rows = overrule(rows, decided or {}, adds=not pairs)
     info = replace(info, license=license or None)
     names = columns.replace(",", " ").split() if isinstance(columns, str) else columns
     counts = exporting.export(rows, to, kind, info, splits, pairs=pairs, columns=names, left_out=left_out, force=force)
-    notes = []
     if info.hides_originals and not (names or pairs):
         notes.append("the references and the rows' columns of text are left out: they hold what your operation removed")
     return Exported(to, counts, Counter(left_out.values()), chosen.title if len(points) == 1 else "", notes)
+
+
+def _decide(
+    store: Store, point: PointSteps, spec: Spec | None, step: Row
+) -> tuple[dict[str, Outcome] | None, list[str]]:
+    """Return the outcomes of the rows that a person has decided on, and notes. Without a spec, the decisions are those
+    of the last run; None if the step has these already."""
+    if spec is None or spec.decisions_file is None:
+        if step["op"] == OP:
+            return None, []
+        reviews = [each for each in point.steps if each["op"] == OP and each["upstream"] == [step["fingerprint"]]]
+        stored = (outcome for each in reviews for _, outcome in store.stream(each["fingerprint"]))
+        return {each.example_id: each for each in stored if each.reason in REASONS}, []
+    decisions = read_decisions(spec.decisions_file)
+    fingerprint = step["upstream"][0] if step["op"] == OP else step["fingerprint"]
+    if not decisions:
+        return {}, []
+    decided = decide_rows(store, fingerprint, decisions)
+    notes = [f"{len(decided):,} rows are as decided in {spec.decisions_file}"]
+    if step["op"] in (OP, "export") or step["name"] in list_delivered(spec)[-1:]:  # an earlier step lacks some rows
+        notes += describe_stale(match_decisions(decisions, list_rows(store, fingerprint)), str(spec.decisions_file))
+    return decided, notes
 
 
 def choose_format(given: str, to: Path) -> exporting.Format:

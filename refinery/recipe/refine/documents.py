@@ -10,11 +10,12 @@ from typing import Any
 from refinery.checks.faithfulness import KNOWN_PAIRS
 from refinery.data import files
 from refinery.data.formats.write_back import replacing
+from refinery.data.settings import SourceSpec
 from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
 from refinery.ops.reword import WORDING_TOKENS
 from refinery.ops.uncovered import measure_coverage
-from refinery.outputs import refuse_foreign
+from refinery.outputs import refuse_foreign, refuse_unwritable
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
 from refinery.plan.forecast import StepForecast, describe_forecast, forecast_requests
@@ -24,13 +25,15 @@ from refinery.recipe.columns import choose_columns, choose_passages
 from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
+from refinery.recipe.refine.edits import WrittenFile, remember_file, take_up_edits
 from refinery.recipe.refine.graph import outline_reader
 from refinery.recipe.refine.spec import find_judge, fit_writer
 from refinery.recipe.rows import survey_rows
 from refinery.recipe.sections import JudgeOptions
 from refinery.recipe.settings import Settings
 from refinery.recipe.spec_file import format_command, is_written, load_written, name_after, write_spec
-from refinery.records import SOURCE, Example, Outcome
+from refinery.records import PASSED_ON, SOURCE, Example, Outcome
+from refinery.review.applying import OP
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from refinery.store import history
@@ -122,6 +125,7 @@ def choose_questions_file(path: str, to: Path | str | None, folder: Path = Path(
     target = Path(to).expanduser() if to else folder / f"{name_after(path)}_{ending}.jsonl"
     if target.suffix.lower() != ".jsonl" or target.is_dir():
         raise UserError(f"--to {target}: name a .jsonl file; `refinery export` writes other formats afterwards")
+    refuse_unwritable(target, "name another with --to")
     if to or not spec.exists():
         refuse_foreign(target, "move it away, or name another with --to")
     return target
@@ -216,27 +220,40 @@ def forecast_questions(spec: Spec) -> tuple[list[StepForecast], list[str]]:
 
 def write_questions(spec: Spec, target: Path, progress: Progress) -> QuestionsFile:
     """Run the spec, and write its rows and findings. Without a pair, an earlier file stays."""
+    _check_steps(spec)
+    take_up_edits(spec, progress.note)
+    return save_questions(spec, run(spec, ["refine"], progress), target)
+
+
+def _check_steps(spec: Spec) -> None:
     if missing := [name for name in (SOURCE, DISTINCT) if name not in (*spec.all_sources, *spec.graph)]:
-        raise UserError(f"{spec._file} has no `{missing[0]}` any more; put it back, or use `refinery run` and `export`")
-    store = run(spec, ["refine"], progress)
+        raise UserError(f"{spec._file} has no `{missing[0]}` any more; put it back, or use `refinery export`")
+
+
+def save_questions(spec: Spec, store: Store, target: Path) -> QuestionsFile:
+    """Write the rows and findings of a spec that has run."""
+    _check_steps(spec)
     steps = choose_point(read_points(store, spec, "")).steps
     outcomes = {step["name"]: _list_outcomes(store, step["fingerprint"]) for step in steps}
     rows = {name: [each.example for each in found if each.example] for name, found in outcomes.items()}
     checked = {row.id: row for name in spec.graph[DISTINCT].upstream for row in rows[name]}
     copies = [each for each in outcomes[DISTINCT] if each.reason == "copy"]
-    delivered = {row.id for row in rows[DISTINCT]}
-    reaching = [*rows[DISTINCT], *(checked[each.example_id] for each in copies if each.scores["other"] in delivered)]
+    last_step = history.named(steps, list(spec.graph)[-1])
+    last = rows[last_step["name"]]
+    wordings = {each.example_id for each in outcomes.get(WORDINGS, ()) if each.action == "created"}
+    pairs = [row for row in last if row.id not in wordings]
+    delivered = {row.id for row in pairs}
+    reaching = [*pairs, *(checked[each.example_id] for each in copies if each.scores["other"] in delivered)]
     coverage = list(measure_coverage(rows[SOURCE], reaching))
     gaps = [
         Gap(each.passage.meta["file"], each.passage.question, each.unreached, len(each.unreached) == each.sentences)
         for each in coverage
         if each.unreached
     ]
-    last = rows[list(spec.graph)[-1]]
     written = QuestionsFile(
         target,
         spec,
-        list(map(_read_pair, rows[DISTINCT])),
+        list(map(_read_pair, pairs)),
         len(last),
         _count_reasons(store, [step for step in steps if step["op"] not in (SOURCE, "uncovered")]),
         len(coverage),
@@ -247,6 +264,10 @@ def write_questions(spec: Spec, target: Path, progress: Progress) -> QuestionsFi
     )
     if last:
         save_pairs(map(_read_pair, last), target)
+        source = SourceSpec(path=str(target), prompt="{{ question }}", answer="{{ answer }}")
+        unreviewed = last_step["upstream"][0] if last_step["op"] == OP else last_step["fingerprint"]
+        ids = [row.id for row in last]
+        remember_file(spec, store, WrittenFile(path=str(target), source=source, step=unreviewed, ids=ids))
     with replacing(written.findings_path) as new:
         new.write_text("".join(f"{line}\n" for line in list_findings(written)), "utf-8")
     return written
@@ -265,7 +286,7 @@ def _read_pair(row: Example) -> Pair:
 def _count_reasons(store: Store, steps: Sequence[Any]) -> dict[str, int]:
     reasons = Counter[str]()
     for part in (part for step in history.funnel(store, steps) for part in step.reasons):
-        if part["action"] == "dropped" and part["reason"] != "expanded":
+        if part["action"] == "dropped" and part["reason"] not in PASSED_ON:
             reasons[part["reason"]] += part["rows"]
     return dict(reasons.most_common())
 

@@ -9,12 +9,13 @@ from pathlib import Path
 from typing import Any
 
 from refinery.checks.faithfulness import Doubt
-from refinery.data.content import unchanged
-from refinery.data.formats.write_back import NewTurns, check_writable, write_back
+from refinery.data.content import changed_meanwhile, unchanged
+from refinery.data.formats.write_back import NewTexts, NewTurns, Removed, check_writable, write_back
 from refinery.data.sources import train_files
 from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
 from refinery.graph.row_totals import Fate, fate
+from refinery.graph.steps import source_fingerprints
 from refinery.models.local.cpu import limit_spinning
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
@@ -23,11 +24,14 @@ from refinery.recipe.model_options import ModelOptions, assign_keys
 from refinery.recipe.options import RowOptions
 from refinery.recipe.refine import documents
 from refinery.recipe.refine.documents import QuestionsFile
+from refinery.recipe.refine.edits import WrittenFile, read_record, remember_file, take_up_edits
 from refinery.recipe.refine.graph import RowTexts
-from refinery.recipe.refine.spec import write_refining_spec
+from refinery.recipe.refine.spec import name_spec, write_refining_spec
 from refinery.recipe.refine.target import choose_target
 from refinery.recipe.sections import JudgeOptions
-from refinery.records import SOURCE, Message, Outcome
+from refinery.records import JOINED, PASSED_ON, SOURCE, Example, Outcome
+from refinery.review.applying import DROPPED, OP, REASONS
+from refinery.review.rows import read_examples
 from refinery.spec.spec import Spec, describe_unchecked, unread_steps
 from refinery.store import history
 from refinery.store.outcomes import EARLIER, batches
@@ -149,13 +153,39 @@ def refine_file(
         progress.note(line)
     if dry_run:
         return PlannedFile(spec, forecast)
+    take_up_edits(spec, progress.note)
     with unchanged(train_files(spec.source)[0]):  # answers find their rows by position
         store = run(spec, ["refine"], progress)
+    return _write_refined(spec, store, target, whole=whole)
+
+
+def renew_file(spec: Spec, store: Store) -> list[str]:
+    """Write again the file of a spec that `refine` wrote and that has just run. Returns what to say."""
+    rows, written = spec.source and spec.source.path, read_record(spec)
+    are_documents = spec.source is not None and spec.source.layout == "passages"
+    own = rows and (documents.name_questions(rows) if are_documents else name_spec(rows))
+    if not (rows and own and spec._file) or spec._file.name != own.name or spec.matrix:
+        return ["the file that `refinery refine` wrote is not renewed by this spec; use `refinery export`"]
+    if are_documents:
+        target = Path(written.path) if written else documents.choose_questions_file(rows, None)
+        return documents.describe_questions(documents.save_questions(spec, store, target))[:1]
+    if source_fingerprints(spec, store)[SOURCE] != store.called(SOURCE):  # answers find their rows by position
+        raise changed_meanwhile(rows)
+    target, whole = (Path(written.path), written.whole) if written else choose_target(rows, None, whole=False)
+    refined = _write_refined(spec, store, target, whole=whole)
+    return [f"wrote {refined.path}: {refined.counts.words()}", *(f"note: {note}" for note in refined.notes)]
+
+
+def _write_refined(spec: Spec, store: Store, target: Path, *, whole: bool) -> RefinedFile:
+    assert spec.source is not None
     point = choose_point(read_points(store, spec, ""))
     last = StepVersion("", store, point.steps, find_last_step([point]))
     joining = next((step for step in last.lineage if step["op"] == "join_turns"), None)
-    answers = _list_new_texts(store, history.named(point.steps, SOURCE), last.step, joining)
+    ids: list[str] = []
+    answers = _list_new_texts(store, history.named(point.steps, SOURCE), last.step, joining, ids)
     written = write_back(spec.source, answers, target, whole=whole)
+    unreviewed = last.step["upstream"][0] if last.step["op"] == OP else last.step["fingerprint"]
+    remember_file(spec, store, WrittenFile(path=str(target), whole=whole, source=spec.source, step=unreviewed, ids=ids))
     reasons, passing = _count_reasons(store, last.lineage)
     wants_new_words = any(getattr(step.params, "mere_copies", False) for step in spec.graph.values())
     partly = _count_partly_reworded(store, last.step) if wants_new_words else 0
@@ -203,29 +233,32 @@ def _warn_of_unseen_answers(spec: Spec) -> Iterator[str]:
             yield f"warning: the prompt of {name} has no {{{{ answer }}}}, so the writer may not see the answers"
 
 
-def _list_new_texts(store: Store, source: Row, step: Row, joining: Row | None) -> Iterator[str | NewTurns | None]:
-    """Yield what is new in each of the source's rows, or None. `joining`: the step `join_turns`, if there is one."""
+def _list_new_texts(store: Store, source: Row, step: Row, joining: Row | None, ids: list[str]) -> Iterator[NewTexts]:
+    """Yield what is new in each of the source's rows, or None. `joining`: the step `join_turns`, if there is one. Adds
+    to `ids` the readable rows that stay in the file."""
     for batch in batches(store.stream(source["fingerprint"])):
-        ids = [outcome.example_id for _, outcome in batch]
-        is_new = "step = ? AND (NOT as_given OR action = 'changed')"  # a query's cut reaches the reference too
-        found = store.picked("outcomes", "example_id", ids, is_new, step["fingerprint"])
-        responses = {row["example_id"]: row["response"] for row in found}
-        prompts = _read_prompts(store, step, ids) if joining else {}
+        wanted = [outcome.example_id for _, outcome in batch]
+        found = store.picked("outcomes", "example_id", wanted, "step = ?", step["fingerprint"])
+        removed = {row["example_id"] for row in found if row["reason"] == DROPPED}
+        responses = {row["example_id"]: row["response"] for row in found if row["body"]}
+        with_turns = [row["example_id"] for row in found if joining or row["reason"] in REASONS]
+        delivered = read_examples(store, [step["fingerprint"]], with_turns)
         for _, outcome in batch:
-            row, response = outcome.example, responses.get(outcome.example_id)
-            pairs = zip(row.prompt, prompts.get(row.id, ()), strict=False) if row else ()
-            turns = {index: new for index, (old, new) in enumerate(pairs) if new != old}
-            if row and joining and turns:
-                yield NewTurns(turns, response or row.answer, joining["params"]["all_or_none"])
+            row = outcome.example
+            if row is None:
+                yield None
+            elif row.id in removed:
+                yield Removed()
             else:
-                yield None if row and response == row.answer else response
+                ids.append(row.id)
+                yield _find_new_texts(row, responses.get(row.id, row.answer), delivered.get(row.id, row), joining)
 
 
-def _read_prompts(store: Store, step: Row, ids: list[str]) -> dict[str, list[Message]]:
-    found = store.picked("outcomes", "example_id", ids, "step = ? AND body IS NOT NULL", step["fingerprint"])
-    bodies = store.picked("examples", "body", [row["body"] for row in found], "true")
-    prompts = {row["body"]: row["prompt"] for row in bodies}
-    return {row["example_id"]: prompts[row["body"]] for row in found}
+def _find_new_texts(row: Example, response: str, delivered: Example, joining: Row | None) -> NewTexts:
+    pairs = zip(row.prompt, delivered.prompt, strict=False)
+    if turns := {index: new for index, (old, new) in enumerate(pairs) if new != old}:
+        return NewTurns(turns, response, bool(joining and joining["params"]["all_or_none"]))
+    return None if response == row.answer else response
 
 
 def _describe_joining(store: Store, joining: Row) -> list[str]:
@@ -242,7 +275,7 @@ def _count_reasons(store: Store, steps: Sequence[Row]) -> tuple[dict[str, int], 
     reasons, rules_only = Counter[str](), 0
     for step in history.funnel(store, steps):
         for part in step.reasons:
-            is_rejected = part["action"] in ("fell_back", "dropped") and part["reason"] not in (EARLIER, "joined")
+            is_rejected = part["action"] in ("fell_back", "dropped") and part["reason"] not in (EARLIER, *PASSED_ON)
             if is_rejected or part["reason"] == "picked_reference":
                 reasons[part["reason"]] += part["rows"]
             rules_only += part["rows"] * (part["reason"] == "rules_only")
@@ -269,6 +302,8 @@ def _choose_rows(store: Store, steps: Sequence[Row]) -> list[RowToRead]:
     chosen: dict[str, RowToRead] = {}
     for outcome in heapq.nsmallest(CANDIDATES, passed, key=lambda each: _read_support(each) or (1.0, "")):
         last = _find_delivery(store, steps, outcome.example_id)
+        if last and last.reason in REASONS:  # a person has read it
+            continue
         if outcome.example and last and last.response == outcome.example.response != last.reference:
             texts = last.question or "", last.reference or "", last.response or ""
             chosen.setdefault(last.id, RowToRead(last.id, (_read_support(outcome) or (1.0, ""))[1], *texts, True))
@@ -280,7 +315,10 @@ def _choose_rows(store: Store, steps: Sequence[Row]) -> list[RowToRead]:
     for outcome in heapq.nsmallest(
         REJECTED, rejected, key=lambda each: each.scores["doubts"][0]["change"] != "contradicted"
     ):
-        shown = next(each for each in history.way(store, steps, outcome.example_id) if each.is_rejected)
+        way = history.way(store, steps, outcome.example_id)
+        if way[-1].reason in REASONS:
+            continue
+        shown = next(each for each in way if each.is_rejected)
         texts = shown.question or "", shown.reference or "", shown.before or ""
         chosen[shown.id] = RowToRead(shown.id, str(Doubt(**outcome.scores["doubts"][0])), *texts, False)
     return list(chosen.values())
@@ -289,7 +327,7 @@ def _choose_rows(store: Store, steps: Sequence[Row]) -> list[RowToRead]:
 def _find_delivery(store: Store, steps: Sequence[Row], row_id: str) -> history.Shown | None:
     """Return a row at its last step. An earlier turn ends before `join_turns`, and counts if its dialogue takes it."""
     way = history.way(store, steps, row_id)
-    if way[-1].reason != "joined":
+    if way[-1].reason != JOINED:
         return way[-1]
     dialogue = history.way(store, steps, way[-2].parents[0])[-1]
     return None if dialogue.action in ("fell_back", "dropped") else way[-2]

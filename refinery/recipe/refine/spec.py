@@ -59,10 +59,12 @@ from refinery.recipe.spec_file import (
     is_written,
     load_written,
     name_after,
+    read_command,
     set_aside,
     write_spec,
 )
 from refinery.records import SOURCE, Example
+from refinery.review.decisions import name_decisions
 from refinery.spec.auto.training import round_up
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
@@ -82,9 +84,18 @@ class LocalWriter:
     is_constrained: bool
 
 
+def name_rows(rows: str) -> str:
+    """Return the name of a file's spec and refined file; with its folder's, if a namesake was refined here first."""
+    name, path = name_after(rows), Path(rows).expanduser().resolve()
+    others = [Path(each).expanduser() for each in read_command(Path(f"{name}_refine.yaml"))[2:3]]
+    if any(other.exists() and other.resolve().parent != path.parent for other in others):
+        return f"{name_after(str(path.parent))[:12]}_{name}"
+    return name
+
+
 def name_spec(rows: str) -> Path:
     """Beside it, NAME.yaml may fine-tune on the same rows."""
-    return Path(f"{name_after(rows)}_refine.yaml")
+    return Path(f"{name_rows(rows)}_refine.yaml")
 
 
 def write_refining_spec(
@@ -157,7 +168,12 @@ def write_refining_spec(
     steps = Block(graph=graph, limits=Entry({"failed": 0.9}, "a row whose rewrite fails keeps its answer"))
     if is_new_purpose:
         compare = format_command("diff", str(target))
-        log(f"the spec of the earlier purpose is now {set_aside(target)}; afterwards `{compare}` compares the rows")
+        was_translated = any(word.startswith("translate") for word in read_command(target))
+        earlier = set_aside(target)
+        log(f"the spec of the earlier purpose is now {earlier}; afterwards `{compare}` compares the rows")
+        if (was_translated or chosen.language != SAME) and name_decisions(target).exists():
+            moved = name_decisions(target).rename(name_decisions(earlier))
+            log(f"its decisions are on texts in another language, and go with it: {moved}")
     write_spec(target, command, merge_blocks(Block(name=target.stem), models, _outline_source(rows), steps), path)
     log(f"wrote {target}")
     return load_spec(target, overrides)

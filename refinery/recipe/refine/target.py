@@ -5,11 +5,10 @@ from pathlib import Path
 from refinery.data import files
 from refinery.data.formats.write_back import choose_suffix, place_files, without_packing
 from refinery.errors import UserError
-from refinery.outputs import refuse_foreign
+from refinery.outputs import refuse_foreign, refuse_unwritable
 from refinery.recipe.columns.head import find_layout
 from refinery.recipe.options import RowOptions
-from refinery.recipe.refine.spec import name_spec
-from refinery.recipe.spec_file import name_after
+from refinery.recipe.refine.spec import name_rows, name_spec
 
 
 def choose_target(rows: str, to: Path | str | None, *, whole: bool) -> tuple[Path, bool]:
@@ -19,7 +18,7 @@ def choose_target(rows: str, to: Path | str | None, *, whole: bool) -> tuple[Pat
         find_layout(rows, RowOptions())  # raises the reason, unless the file is read as paragraphs
     whole = whole or (path.is_file() and Path(to or "").suffix.lower() in files.SHEETS)
     suffix, sources = choose_suffix(path, whole=whole), files.files_of(path)[0]
-    target = Path(to).expanduser() if to else Path(f"{name_after(rows)}_refined{suffix}")
+    target = Path(to).expanduser() if to else Path(f"{name_rows(rows)}_refined{suffix}")
     is_folder = whole and not path.is_file()
     places = place_files(sources, target).values() if is_folder else [target]
     if not {place.resolve() for place in places}.isdisjoint(file.resolve() for file in sources):
@@ -28,6 +27,7 @@ def choose_target(rows: str, to: Path | str | None, *, whole: bool) -> tuple[Pat
         _check_folder(path, target)
     else:
         _check_file(target, without_packing(Path(f"rows{suffix}")).suffix)
+    refuse_unwritable(next(iter(places), target), "name another with --to")
     if to or not name_spec(rows).exists():  # else the same command wrote it, and at worst it is set aside
         for place in places:
             refuse_foreign(place, "move it away, or name another with --to")

@@ -1,5 +1,6 @@
-"""`refinery.refine` and `refinery.diagnose`: the commands of these names, for rows in a file or in memory."""
+"""`refinery.refine`, `diagnose` and `view`: the commands of these names, for rows in a file or in memory."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from os import PathLike
 from pathlib import Path
@@ -8,17 +9,20 @@ from typing import Any
 from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
 from refinery.pipeline.diagnose import Diagnosis, Measured, headline_pair
+from refinery.pipeline.progress import to_stderr
 from refinery.pipeline.stored_spec import resolve_run
+from refinery.pipeline.view import Page, seen
 from refinery.recipe.cleaning import FaultSummary, summarise_faults
 from refinery.recipe.describe import describe_file
 from refinery.recipe.given_rows import GivenRows, holds_rows, provide_file, provide_optional_file
 from refinery.recipe.options import RowOptions
-from refinery.recipe.refine.diagnose_files import diagnose_files
 from refinery.recipe.refine.documents import QuestionsFile
 from refinery.recipe.refine.refine_file import PlannedFile, RefinedFile, refine_file
+from refinery.recipe.refine.two_files import pair_files, store_files
 from refinery.recipe.rows import survey_rows
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
+from reports.view.server import Views
 
 
 @dataclass(frozen=True)
@@ -47,10 +51,12 @@ def refine(rows: GivenRows, model: str, **options: Any) -> RefinedFile | Questio
 def diagnose(what: GivenRows, after: GivenRows | None = None, **options: Any) -> FileDiagnosis | Measured:
     """Say what is wrong with the rows of a file, a data frame or a `datasets.Dataset`. With `after`, measure how its
     answers differ from those to the same questions in `what`. For a run (its spec, store or folder), measure that
-    between the references and the refined answers. `options`: those of `refinery diagnose` on columns, `test` and
-    `entailment`; for a run `steps`, `point` and `entailment`."""
+    between the references and the refined answers. `options`: those of `refinery diagnose` on columns, `test`,
+    `entailment` and `by`; for a run `steps`, `point`, `entailment` and `by`."""
     if after is not None:
-        return diagnose_files(provide_file(what), provide_file(after), **options)
+        entailment, by = options.pop("entailment", True), options.pop("by", "")
+        files = pair_files(provide_file(what), provide_file(after), **options)
+        return files.diagnose(entailment=entailment is not False, by=by)[0]
     if isinstance(what, Store | Spec) or (isinstance(what, str | PathLike) and not holds_rows(Path(what))):
         return _diagnose_run(what, **options)
     return diagnose_rows(what, **options)
@@ -64,13 +70,36 @@ def diagnose_rows(given: GivenRows, *, test: GivenRows | None = None, **options:
 
 
 def _diagnose_run(
-    run: Any, *, steps: tuple[str, str] | None = None, point: str = "", entailment: bool | None = None, **others: Any
+    run: Any,
+    *,
+    steps: tuple[str, str] | None = None,
+    point: str = "",
+    entailment: bool | None = None,
+    by: str = "",
+    **others: Any,
 ) -> Measured:
     if others:
         raise UserError(
-            f"diagnose: `{next(iter(others))}` does not go with a run; it takes steps, point and entailment"
+            f"diagnose: `{next(iter(others))}` does not go with a run; it takes steps, point, entailment and by"
         )
     reader, spec = resolve_run(run)
     chosen = choose_point(read_points(reader, spec, point))
     work = Diagnosis(Store(reader.path), chosen.spec, {row["name"]: row for row in chosen.steps})
-    return work.compare(*headline_pair(work.pairs(steps)), entailment=entailment)
+    return work.compare(*headline_pair(work.pairs(steps)), entailment=entailment, by=by)
+
+
+def view(*what: Store | Spec | Path | str, port: int = 0) -> Page:
+    """Serve a page for browsing and reviewing the rows of one or several runs, or of two files of rows with answers to
+    the same questions. It works during a run, and accepts connections only from this machine."""
+    return Page(Views([seen(each) for each in store_given_files(what)], port, framed=True))
+
+
+def store_given_files(what: Sequence[Any], **options: Any) -> Sequence[Any]:
+    """Return the spec of two files of rows in their place; runs stay as they are."""
+    files = [each for each in what if isinstance(each, str | PathLike) and holds_rows(Path(each))]
+    if not files and not options:
+        return what
+    if not len(files) == len(what) == 2:
+        cure = "name two, before and after: refinery view BEFORE AFTER"
+        raise UserError(f"{(files or what)[0]}: files of rows are viewed in pairs; {cure}")
+    return [store_files(str(files[0]), str(files[1]), to_stderr, **options)]

@@ -15,6 +15,9 @@ each format has a function that puts them in their places, and returns notes on 
     a workbook  as CSV it is in UTF-8, from its header on, without empty rows and columns. A merged cell is repeated in
                 each of its rows. `--to NAME.xlsx` asks for the whole workbook
 
+A row that a person has dropped leaves the file; in a whole workbook its cells are emptied, so that formulas keep their
+references.
+
 A text keeps its encoding and byte order mark. Only if its code page lacks a letter of a new answer does a file other
 than JSON become UTF-8.
 """
@@ -39,7 +42,9 @@ from refinery.data.content import Content, look, open_zstd, unchanged
 from refinery.data.formats.write_back import delimited, json_files, texts, workbook
 from refinery.data.formats.write_back.editor import APART as APART
 from refinery.data.formats.write_back.editor import Editor, refuse_tokens
+from refinery.data.formats.write_back.editor import NewTexts as NewTexts
 from refinery.data.formats.write_back.editor import NewTurns as NewTurns
+from refinery.data.formats.write_back.editor import Removed as Removed
 from refinery.data.formats.write_back.editor import replace_answer as replace_answer
 from refinery.data.formats.write_back.json_text import format_json, patch_json
 from refinery.data.formats.write_back.splicing import save_text
@@ -122,9 +127,7 @@ def check_writable(source: SourceSpec) -> None:
         refuse_tokens(raw)
 
 
-def write_back(
-    source: SourceSpec, answers: Iterable[str | NewTurns | None], to: Path, *, whole: bool = False
-) -> Written:
+def write_back(source: SourceSpec, answers: Iterable[NewTexts], to: Path, *, whole: bool = False) -> Written:
     """`answers`: for each row in turn its new texts, or None to keep it. `whole`: a workbook, a JSON object or a
     folder comes back as such. Replaces `to` once all is written, compressed if its name says so. Raises UserError if
     that fails."""
@@ -210,7 +213,7 @@ def _join_as_lines(source: SourceSpec, sources: list[Path], editor: Editor, conv
 def _format_lines(raws: Iterable[Raw], editor: Editor) -> Iterator[str]:
     for raw in raws:
         changes = editor.edit_row(raw)
-        if raw.values is not None:
+        if raw.values is not None and not editor.is_removed:
             yield patch_json(format_json(plain(raw.values)), changes) + "\n"
 
 

@@ -60,7 +60,7 @@ def write_delimited(content: Content, editor: Editor, to: Path) -> list[str]:
             is_filled = index >= table.above and any(map(str.strip, cells or ()))
             added = None if not is_filled else "" if raw else APART
             if line:
-                edits.add((line, cells if new else None, bool(how), new, added))
+                edits.add((line, cells if new else None, bool(how), new, added, bool(raw) and editor.is_removed))
         notes = save_like(_edit_records(content, edits, separator, adds_column=adds_column), content, to)
     return notes + guard.list_notes()
 
@@ -68,8 +68,10 @@ def write_delimited(content: Content, editor: Editor, to: Path) -> list[str]:
 def _edit_records(content: Content, edits: Spool, separator: str, *, adds_column: bool) -> Iterator[str]:
     ended: Iterator[Any] = chain(edits, [None])
     with content.text() as file:
-        for (line, cells, is_mended, new, added), following in pairwise(ended):
+        for (line, cells, is_mended, new, added, is_removed), following in pairwise(ended):
             record = "".join(islice(file, following and following[0] - line))
+            if is_removed:
+                continue
             body = record.rstrip("\r\n")
             ending = record[len(body) :]
             if cells:

@@ -58,11 +58,20 @@ class NewTurns:
     """If one of them has no place in the file, the row stays as it is."""
 
 
+class Removed:
+    """In place of an answer: the row leaves the file."""
+
+
+type NewTexts = str | NewTurns | Removed | None
+
+
 class Editor:
     """Hands out the changes of a source's rows, and counts them."""
 
-    def __init__(self, source: SourceSpec, answers: Iterable[str | NewTurns | None]):
+    def __init__(self, source: SourceSpec, answers: Iterable[NewTexts]):
         self.source, self._answers = source, iter(answers)
+        self.is_removed = False
+        """Of the row that was edited last."""
         self.rows = self.apart = 0
         self.unplaced_rows = self.unplaced_turns = 0
         self.unreadable = 0
@@ -75,12 +84,13 @@ class Editor:
     def edit_row(self, raw: Raw, fixed: Collection[str] = ()) -> Changes:
         """Call it once for each row, in order. `fixed`: columns that cannot take a new text in this row."""
         answer = next(self._answers, None)
+        self.is_removed = isinstance(answer, Removed)
         if raw.values is None:
             self.unreadable += 1
             self.first_unreadable = self.first_unreadable or raw.place
             return {}
         self.rows += 1
-        if answer is None:
+        if answer is None or isinstance(answer, Removed):
             return {}
         row = plain(raw.values)
         if isinstance(answer, NewTurns):

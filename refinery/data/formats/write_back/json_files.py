@@ -39,18 +39,21 @@ def edit_lines(content: Content, editor: Editor) -> Iterator[str]:
     newline = "\n" if content.encoding.startswith("utf-8") else ""  # as read_lines counts them
     with io.TextIOWrapper(content.bytes(), content.encoding, "surrogateescape", newline=newline) as file:
         for place, raws in groupby(json_rows.read_lines(content), lambda raw: raw.place):
-            edits = [editor.edit_row(raw) for raw in raws]
-            while edits and not edits[-1]:  # the rest of the line may be no JSON
+            edits = [(editor.edit_row(raw), editor.is_removed) for raw in raws]
+            while edits and not any(edits[-1]):  # the rest of the line may be no JSON
                 edits.pop()
             if not edits:
                 continue
             number = int(place.rpartition(":")[2])
             yield from islice(file, number - 1 - copied)
             line, copied, end, splices = next(file), number, 0, []
-            for changes in edits:
+            for changes, is_removed in edits:
                 start, end = find_value(line, end)
-                splices.append((start, end, patch_json(line[start:end], changes, is_ascii=is_ascii)))
-            yield "".join(splice_text(line, splices))
+                new = "" if is_removed else patch_json(line[start:end], changes, is_ascii=is_ascii)
+                splices.append((start, end, new))
+            line = "".join(splice_text(line, splices))
+            if line.strip(" ,\t\r\n"):
+                yield line
         yield from file
 
 
@@ -64,7 +67,7 @@ def write_values(content: Content, editor: Editor, to: Path, *, whole: bool) -> 
         return save_like((text for _, text in _edit_values(content, editor, located)), content, to)
     text, rows = _open_object(content, table, located)
     if whole:
-        splices = _splice_rows(text, rows, editor, is_ascii=is_ascii)
+        splices = _splice_rows(text, rows, editor, is_ascii=is_ascii, is_list=table.orient == "records")
         return save_like(splice_text(text, sorted(splices) if table.orient == "columns" else splices), content, to)
     save_text(_format_array(_cut_rows(text, rows, editor, is_ascii=is_ascii)), to)
     return [f"{content.path} is written as a bare array{_name_left_out(text, table)}; --whole gives the object back"]
@@ -90,11 +93,15 @@ def _open_values(content: Content) -> tuple[ObjectTable | None, Iterator[tuple[R
 
 def _edit_values(content: Content, editor: Editor, located: Iterable[tuple[Raw, Span]]) -> Iterator[tuple[bool, str]]:
     """Yield the new text in pieces, each with whether it is a row."""
-    at, is_ascii = 0, _needs_ascii(content)
+    at, is_ascii, has_row = 0, _needs_ascii(content), False
     with content.text() as file:
         for raw, (start, end) in located:
-            yield False, file.read(start - at)
-            yield True, patch_json(file.read(end - start), editor.edit_row(raw), is_ascii=is_ascii)
+            gap, row, changes = file.read(start - at), file.read(end - start), editor.edit_row(raw)
+            if at == 0 or (has_row and not editor.is_removed):  # the bracket, or a comma between two rows
+                yield False, gap
+            if not editor.is_removed:
+                yield True, patch_json(row, changes, is_ascii=is_ascii)
+                has_row = True
             at = end
         yield from ((False, piece) for piece in read_pieces(file))
 
@@ -130,12 +137,26 @@ def _cut_rows(text: str, rows: Iterable[Located], editor: Editor, *, is_ascii: b
             row = "{" + ", ".join(f"{format_json(name)}: {text[slice(*span)]}" for name, span in place.items()) + "}"
         else:
             row = text[slice(*place)]
-        yield patch_json(row, editor.edit_row(raw), is_ascii=is_ascii)
+        changes = editor.edit_row(raw)
+        if not editor.is_removed:
+            yield patch_json(row, changes, is_ascii=is_ascii)
 
 
-def _splice_rows(text: str, rows: Iterable[Located], editor: Editor, *, is_ascii: bool) -> Iterator[Splice]:
+def _splice_rows(
+    text: str, rows: Iterable[Located], editor: Editor, *, is_ascii: bool, is_list: bool
+) -> Iterator[Splice]:
+    last_end, has_row = 0, False
     for raw, place in rows:
-        if not (changes := editor.edit_row(raw)):
+        changes = editor.edit_row(raw)
+        if editor.is_removed and not is_list:
+            raise UserError(f"{raw.place}: a dropped row cannot be taken out of this object; leave out --whole")
+        if not isinstance(place, dict):
+            if last_end and (editor.is_removed or not has_row):  # the comma before it
+                yield last_end, place[0], ""
+            if editor.is_removed:
+                yield *place, ""
+            last_end, has_row = place[1], has_row or not editor.is_removed
+        if not changes:
             continue
         if not isinstance(place, dict):
             yield *place, patch_json(text[slice(*place)], changes, is_ascii=is_ascii)

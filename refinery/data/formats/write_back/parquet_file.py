@@ -31,7 +31,7 @@ def write_parquet(content: Content, editor: Editor, to: Path) -> list[str]:
             changes, names = editor.edit_row(raw), list(raw.values or ())
             # by position, since DuckDB renames a column that differs from another only by case
             by_index = {names.index(name) if name in names else ADDED: change for name, change in changes.items()}
-            edits.add(by_index)
+            edits.add(None if editor.is_removed else by_index)
             changed.update(by_index)
         try:
             return _copy_file(content.path, iter(edits), changed, to)
@@ -40,7 +40,8 @@ def write_parquet(content: Content, editor: Editor, to: Path) -> list[str]:
             raise UserError(f"{content.path}: pyarrow cannot copy it ({one_line(error)}); {cure}") from None
 
 
-def _copy_file(path: Path, edits: Iterator[dict[int, Any]], changed: set[int], to: Path) -> list[str]:
+def _copy_file(path: Path, edits: Iterator[dict[int, Any] | None], changed: set[int], to: Path) -> list[str]:
+    """`edits`: of each row its changes by column, or None to remove it."""
     footer = pq.read_metadata(path)
     metadata = dict(footer.metadata or {})
     is_from_arrow = metadata.pop(ARROW_SCHEMA, None) is not None
@@ -51,10 +52,12 @@ def _copy_file(path: Path, edits: Iterator[dict[int, Any]], changed: set[int], t
             for group in range(old.num_row_groups):
                 for batch in old.iter_batches(BATCH, [group], use_threads=False):
                     arrays = batch.columns + [pa.nulls(len(batch), pa.string())] * (ADDED in changed)
-                    rows = dict(enumerate(islice(edits, len(batch))))
+                    given = list(islice(edits, len(batch)))
+                    rows = {row: changes for row, changes in enumerate(given) if changes is not None}
                     for index in changed:
                         arrays[index] = _replace_texts(arrays[index], _select_changes(rows, index))
-                    writer.write_batch(pa.RecordBatch.from_arrays(arrays, schema=schema))
+                    new = pa.RecordBatch.from_arrays(arrays, schema=schema)
+                    writer.write_batch(new.take(pa.array(list(rows), pa.int64())) if len(rows) < len(given) else new)
             if metadata:
                 writer.add_key_value_metadata(metadata)
     pairs = zip(_list_leaves(footer), _list_leaves(pq.read_metadata(to)), strict=False)

@@ -3,6 +3,7 @@
 import copy
 import re
 from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,7 @@ from refinery.errors import UserError
 _NOT_PRINTABLE = re.compile(r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
 """What YAML refuses in a text, or reads as something else."""
 _BLOCK_INDENT = re.compile(rf"{files.LINE_END}( +)\S")
+_DASH = re.compile(r"(?<![^\r\n]) *-\s+\Z")
 _NO_TEXT = re.compile(r"[\w.+~-][\w.+:~ -]*")
 """A plain scalar that may be a number, a date or a truth value, and so must get no quotes."""
 
@@ -41,6 +43,8 @@ def write_paragraphs(content: Content, editor: Editor, to: Path) -> list[str]:
         if not (old := part.strip()):
             continue
         changes = editor.edit_row(Raw(str(content.path), {"text": re.sub(files.LINE_END, "\n", old)}))
+        if editor.is_removed:
+            parts[index : index + 2] = [""] * len(parts[index : index + 2])  # with the gap after it
         if APART in changes:
             raise UserError(f"{content.path}: a text has no place for the column {APART}; use `refinery export`")
         if changes:
@@ -70,8 +74,15 @@ class _Locator(yaml_rows.TextLoader):
 def write_yaml(content: Content, editor: Editor, to: Path) -> list[str]:
     text, newline = _read_text(content)
     patcher, rows = _YamlPatcher(text, newline), yaml_rows.compose_rows(content.path, text, _Locator)
-    splices = (splice for raw, node in rows for splice in patcher.splice_node(node, editor.edit_row(raw)))
-    return save_like(splice_text(text, splices), content, to)
+
+    def splice_rows() -> Iterator[Splice]:
+        for raw, node in rows:
+            changes = editor.edit_row(raw)
+            yield from (
+                [patcher.remove_item(node, raw.place)] if editor.is_removed else patcher.splice_node(node, changes)
+            )
+
+    return save_like(splice_text(text, splice_rows()), content, to)
 
 
 class _YamlPatcher:
@@ -102,6 +113,26 @@ class _YamlPatcher:
             for key, value, change in _pair_changes(node, changes):
                 yield from self.splice_node(key, {})
                 yield from self.splice_node(value, change)
+
+    def remove_item(self, node: Any, place: str) -> Splice:
+        """Remove the lines from the item's dash to its last value; the comments before the next item stay."""
+        dash = _DASH.search(self.text, max(0, node.start_mark.index - 200), node.start_mark.index)
+        if dash is None:
+            raise UserError(f"{place}: a dropped row must begin with its own dash; save the rows as such a list")
+        end = max(self._forget_node(node))
+        if self.text[end - 1] not in "\r\n":
+            end = match.end() if (match := re.compile(files.LINE_END).search(self.text, end)) else len(self.text)
+        return dash.start(), end, ""
+
+    def _forget_node(self, node: Any) -> Iterator[int]:
+        """Yield where the node's values end. Aliases of its anchors are written out from now on."""
+        if node.anchor and not node.is_alias:
+            self.changed_anchors.add(node.anchor)
+        if node.is_alias or isinstance(node, yaml.ScalarNode) or node.flow_style:
+            yield node.end_mark.index
+        if not node.is_alias and not isinstance(node, yaml.ScalarNode):
+            for child in node.value if isinstance(node, yaml.SequenceNode) else chain.from_iterable(node.value):
+                yield from self._forget_node(child)
 
     def _format_scalar(self, node: Any, old: str, new: str) -> str:
         """A block stays one, if it can hold the text."""

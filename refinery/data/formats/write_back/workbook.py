@@ -67,7 +67,8 @@ def write_sheet(content: Content, editor: Editor, to: Path) -> list[str]:
             for index, text in (texts | new).items():
                 row[index] = guard.protect(text)
             used.update(new, (index for index, cell in enumerate(cells) if cell))
-            rows.add(row)
+            if not (raw and editor.is_removed):
+                rows.add(row)
             count += 1
         kept = sorted(used)
         with to.open("w", encoding="utf-8-sig", newline="") as file:  # without the mark, Excel expects a code page
@@ -167,7 +168,7 @@ class _SheetPatcher:
 
     def _skip_row(self, number: int, cells: list[str], raw: Raw | None) -> None:
         """The XML may lack a row that holds only the lower part of merged cells."""
-        if raw and self.editor.edit_row(raw):
+        if raw and (self.editor.edit_row(raw) or self.editor.is_removed):
             raise UserError(f"{raw.place}: has no cell of its own for the new answer; unmerge it, or leave out --whole")
 
     def _edit_row(self, xml: str, number: int, cells: list[str], raw: Raw | None) -> tuple[str, int]:
@@ -179,6 +180,11 @@ class _SheetPatcher:
             fixed = fixed | {index for index, cell in _list_cells(xml) if _FORMULA.search(cell[0])}
         names = [name for name, index in index_columns(raw, cells).items() if index in fixed] if fixed else []
         new = number_changes(raw, cells, self.editor.edit_row(raw, names))
+        if self.editor.is_removed:
+            if fixed:
+                raise UserError(f"{raw.place}: a dropped row has a formula or a merged cell; leave out --whole")
+            self.has_changed = True
+            return _CELL.sub("", xml), 0
         if any(len(text) > CELL_CHARACTERS for text in new.values()):
             raise UserError(f"{raw.place}: the new answer is too long for a cell; leave out --whole")
         self.has_changed |= bool(new)

@@ -1,13 +1,12 @@
 """`refinery label`: ask people, or judge models, blind, which of two steps' answers they prefer.
 
-People judge on a web page. It is either served locally, saving each answer as it arrives, or written as one file to
-send to someone and read back. Both show every pair a second time with the sides swapped.
+People judge in the viewer, which saves each answer as it arrives, or in one file that holds this view alone, to be sent
+to someone and read back. Both show every pair a second time with the sides swapped.
 """
 
 import json
-import secrets
+import shlex
 from collections.abc import Sequence
-from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
 
@@ -18,20 +17,21 @@ from refinery.cli.options import Overrides, Point, SpecOrStore
 from refinery.cli.printing import echo
 from refinery.data.content import text_of
 from refinery.diagnostics._asked import prompts_of
-from refinery.diagnostics._judging import Item, Sheet, differing, first_side, items
+from refinery.diagnostics._judging import Item, Sheet, differing, items
 from refinery.diagnostics._judging import judge as ask_judge
 from refinery.diagnostics._pairs import read_pairs
-from refinery.diagnostics.preference import texts_digest
 from refinery.errors import UserError, check_known
 from refinery.models import event_loop
 from refinery.models.services import Services
 from refinery.ops._context import Context
 from refinery.outputs import refuse_foreign, write_output
 from refinery.pipeline.diagnose import Diagnosis
+from refinery.pipeline.view import seen
 from refinery.records import format_conversation
 from refinery.store.journal import Journal
 from refinery.store.store import Store
-from reports.view.loopback import Handler, Loopback
+from reports.view.label import Labelling
+from reports.view.server import Views
 
 
 def label(
@@ -63,15 +63,17 @@ def label(
         return _ask(work, judge, sheet, asked)
     if read:
         return _read(work.store, sheet, read, rater)
+    labelling = Labelling(work.store, sheet, asked, rater)
     if to:
         refuse_foreign(to, "move it away, or name another file with --to")
-        write_output(to, page(sheet, asked, {}))
+        write_output(to, labelling.format_file())
         echo(f"wrote {to}: judge there, download answers.json, then run the same command with --read answers.json")
         return None
-    server = Server(work.store, sheet, asked, rater, port)
-    echo(f"judge {len(sheet.pairs)} rows at {server.address}\nanswers are saved as they come; Ctrl-C ends")
-    server.serve(browser=browser)
-    echo(f"\n{len(server.answers())} of {len(asked)} judged; the same command resumes")
+    views = Views([seen(spec, set_, point)], port, labelling=labelling)
+    echo(f"judge {len(sheet.pairs)} rows at {views.address}\nanswers are saved as they come; Ctrl-C ends")
+    views.serve(browser=browser)
+    result = shlex.join(["refinery", "diagnose", str(spec), "--steps", against, step])
+    echo(f"\n{len(labelling.read_answers())} of {len(asked)} judged; the same command resumes. Result: {result}")
 
 
 def _sheet(work: Diagnosis, step: str, against: str, rows: int, seed: int) -> tuple[Sheet, dict[str, str]]:
@@ -124,58 +126,3 @@ def _ask(work: Diagnosis, judges: Sequence[str], sheet: Sheet, asked: Sequence[I
 
     with work.store.run_lock(), Journal(work.store) as journal:
         event_loop.run(run(journal))
-
-
-LARGEST = 1 << 16
-"""Maximum size of a request body, in bytes."""
-
-
-def page(sheet: Sheet, asked: Sequence[Item], answers: dict[str, str], post: str = "") -> str:
-    """One self-contained page. Texts are embedded as JSON, escaped so that they cannot close the script element."""
-    data = {"name": sheet.name, "items": [asdict(item) for item in asked], "answers": answers, "post": post}
-    text = json.dumps(data, ensure_ascii=False).replace("<", "\\u003c").replace("\u2028", "\\u2028")
-    whole = Path(__file__).with_name("label.html").read_text("utf-8").replace("@NONCE@", secrets.token_urlsafe(16))
-    return whole.replace("@SHEET@", text.replace("\u2029", "\\u2029"))
-
-
-class Server(Loopback):
-    """The page, and the answers that it sends."""
-
-    def __init__(self, store: Store, sheet: Sheet, asked: Sequence[Item], rater: str, port: int):
-        self.store, self.sheet, self.asked, self.rater = store, sheet, asked, rater
-        super().__init__(Judging, port)
-
-    def answers(self) -> dict[str, str]:
-        """What this rater has judged of the sheet so far: "id turn" to choice."""
-        found = {}
-        for row in self.store.preferences(self.sheet.step, self.sheet.against):
-            pair = self.sheet.pairs.get(row["example_id"])
-            if pair is None or (row["rater"], row["kind"]) != (self.rater, "human"):
-                continue
-            if row["texts"] == texts_digest(pair.raw, pair.refined):
-                turn = 0 if row["first"] == first_side(pair.id, self.sheet.seed, 0) else 1
-                choice = "tie" if row["choice"] == "tie" else "a" if row["choice"] == row["first"] else "b"
-                found[f"{pair.id} {turn}"] = choice
-        return found
-
-
-class Judging(Handler):
-    server: Server
-
-    def do_GET(self) -> None:
-        if self.asked("") is not None:
-            text = page(self.server.sheet, self.server.asked, self.server.answers(), self.server.path + "answer")
-            self.send(200, text, "text/html; charset=utf-8")
-
-    def do_POST(self) -> None:
-        if self.asked("answer") is None:
-            return
-        try:
-            size = int(self.headers.get("Content-Length", ""))
-            if not 0 < size <= LARGEST:
-                raise ValueError
-            answer = json.loads(self.rfile.read(size))
-            self.server.store.add_preferences([self.server.sheet.row(answer, self.server.rater)])
-        except (ValueError, UserError) as error:
-            return self.send(400, str(error) or "not a judgement")
-        self.send(200, "saved")
