@@ -16,6 +16,7 @@ nav:
   - Refine:
       - docs/refining.md
       - docs/faithfulness.md
+      - docs/review.md
       - docs/refined_file.md
       - docs/worked.md
       - docs/documents.md

@@ -49,7 +49,7 @@ GROUPS = {
         "for one spec, before and after its last edit. Sends no request.",
     },
     "Commands to look closer": {
-        "view": "Browse rows, their measures and their changes in a browser. Read-only, and live during a run.",
+        "view": "Browse and correct rows in a browser. Takes runs, also while they go on, or two files of rows.",
         "attribute": "Find the training rows that caused forgetting. Shows the most harmful, and writes every row's "
         "influence score to a file.",
         "diagnose": "Measure how the answers of two steps differ. Covers faithfulness, meaning, wording, style and "

@@ -4,6 +4,8 @@
 import shlex
 import textwrap
 from collections.abc import Sequence
+from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -15,21 +17,21 @@ from rich.text import Text
 from refinery.cli import options
 from refinery.cli.diagnose_headline import show_glance, show_groups, show_headline, show_points
 from refinery.cli.interrupt import interruptible
-from refinery.cli.measuring import measuring
 from refinery.cli.options import Json, Overrides, Point
 from refinery.cli.printing import add, console, echo, fields, print_json
 from refinery.cli.printing import table as columns
-from refinery.cli.progress import Display
+from refinery.cli.progress import Display, measuring
 from refinery.diagnostics import REFINED_ONLY, TITLES, all_families, describe_scale, meaning, to_read
+from refinery.diagnostics._groups import Grouping
 from refinery.diagnostics._rows import RowMeasures
-from refinery.errors import UserError
+from refinery.errors import UserError, check_known
 from refinery.graph.points import PointSteps, choose_point, have_same_rows, read_points
 from refinery.outputs import refuse_foreign
 from refinery.pipeline import stored_spec
 from refinery.pipeline.diagnose import Diagnosis, Measured, headline_pair
 from refinery.store.store import Store
 from reports import numbers as table
-from reports.data import Swept
+from reports.data import RAW, Swept
 from reports.versions import StepVersion, compare_points, find_last_step, measure_versions
 
 if TYPE_CHECKING:  # needs scipy
@@ -105,38 +107,58 @@ def diagnose(
         swept, notes = work.sweep(sweep, steps)
         return print_json([each.plain() for each in swept]) if json else show_sweep(swept, notes)
     pairs = work.pairs(steps)
+    if model and loaded:  # before anything is measured
+        check_known("model", model, loaded.models, " in the spec")
     first = headline_pair(pairs)
     if not json:
         show_glance(work.glance(*first))
+    groupings = _find_groups(work, first, by, full=full, json=json)
     with measuring("diagnose"):
-        found = [
-            work.compare(*pair, model, rows, max_tokens, entailment=entailment, by=by if pair == first else None)
+        found = {
+            pair: work.compare(*pair, model, rows, max_tokens, entailment=entailment)
             for pair in (pairs if full or json else [first])
-        ]
+        }
+    found[first] = replace(found[first], groupings=groupings)
     if json:
-        return print_json([each.plain() for each in found])
+        return print_json([each.plain() for each in found.values()])
     if full:
-        return show(found)
-    return show_headline(found[0], [pair for pair in pairs if pair != first], all_groups=bool(by))
+        return show(list(found.values()))
+    return show_headline(found[first], [pair for pair in pairs if pair != first])
+
+
+def _find_groups(work: Diagnosis, pair: tuple[str, str], by: str, *, full: bool, json: bool) -> list[Grouping]:
+    """They are printed at once, since entailment may take minutes more."""
+    with measuring("diagnose"):
+        groupings = work.group(*pair, by)
+    if not json:
+        show_groups(groupings, all_groups=full or bool(by))
+    return groupings
 
 
 def _diagnose_files(
     before: Path, after: Path, options: dict[str, Any], *, entailment: bool, by: str, full: bool, json: bool
 ) -> None:
-    from refinery.recipe.refine.two_files import pair_files
+    from refinery.recipe.refine.two_files import STEP, pair_files
 
     files = pair_files(before, after, **options)
     if not json:
         show_glance(files.glance())
-    with measuring("diagnose"):
-        measured, stored = files.diagnose(entailment=entailment, by=by)
+    with ExitStack() as stack:
+        with measuring("diagnose"):
+            work = stack.enter_context(files.opened())
+        groupings = _find_groups(work, (RAW, STEP), by, full=full, json=json)
+        with measuring("diagnose"):
+            measured = replace(work.compare(RAW, STEP, entailment=entailment), groupings=groupings)
+    measured = files.word(measured)
     if json:
         return print_json([measured.plain()])
     if full:
         show([measured])
     else:
-        show_headline(measured, [], all_groups=bool(by))
-    return echo(f"next: {stored.command('view')}  (the rows of each topic, under Diagnostics)") if stored else None
+        show_headline(measured, [])
+    if work.spec and work.store.path.exists():
+        echo(f"next: {work.spec.command('view')}  (the rows of each topic, under Diagnostics)")
+    return None
 
 
 def _diagnose_rows(path: str, given: dict[str, Any], *, json: bool) -> None:
@@ -196,7 +218,6 @@ def _show_one(out: Console, found: Measured, first: bool) -> None:
     rows = {row["name"]: row for row in found.rows}
     for family in sorted({row["family"] for row in found.rows}, key=[*TITLES, *all_families()].index):
         _family(out, family, rows, found.fell_back > 0, first)
-    show_groups(out, found.groupings, all_groups=True)
     for note in found.notes:
         out.print(Text(f"note: {note}", style="dim"))
     out.print()

@@ -1,5 +1,5 @@
-"""The default output of `refinery diagnose`: the quick measures, then the most important others, bad ones first, and
-where the data moved; for a matrix, a table of its points.
+"""The default output of `refinery diagnose`: the quick measures, where the data moved, and then the most important
+other measures, bad ones first; for a matrix, a table of its points.
 
 A measure is bad if its whole 95% interval lies on the wrong side of a bound, good if it lies on the right side, and
 otherwise open. The bounds are conventions, loose enough that a bad measure is worth reading rows for.
@@ -154,7 +154,7 @@ def show_glance(found: Measured) -> None:
         _line(out, look, row, state)
 
 
-def show_headline(found: Measured, others: Sequence[tuple[str, str]], *, all_groups: bool = False) -> None:
+def show_headline(found: Measured, others: Sequence[tuple[str, str]]) -> None:
     """Print what follows `show_glance`. `others`: comparisons that --full shows besides."""
     out = console(WIDTH)
     is_in_doubt, lines = _show_faithfulness(out, found)
@@ -174,11 +174,11 @@ def show_headline(found: Measured, others: Sequence[tuple[str, str]], *, all_gro
         _line(out, look, row, state)
     if not seen:
         out.print("no rows to measure" if not found.pairs else "nothing could be measured")
-    show_groups(out, found.groupings, all_groups=all_groups)
     _foot(out, found, others)
 
 
-def show_groups(out: Console, groupings: Sequence[Grouping], *, all_groups: bool) -> None:
+def show_groups(groupings: Sequence[Grouping], *, all_groups: bool) -> None:
+    out = console(WIDTH)
     for grouping in groupings if all_groups else groupings[:GROUPINGS]:
         shown = grouping.groups if all_groups else grouping.groups[:GROUPS]
         part = f", {len(shown)} of {len(grouping.groups)}" if len(shown) < len(grouping.groups) else ""

@@ -14,9 +14,9 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from refinery.cli.measuring import measuring
 from refinery.cli.options import Json, Overrides, Point, SpecPath, holds_rows
 from refinery.cli.printing import add, console, echo, fields, number, print_json, table
+from refinery.cli.progress import measuring
 from refinery.errors import UserError, check_known
 from refinery.graph.points import match_points, points_of
 from refinery.graph.row_totals import final_steps

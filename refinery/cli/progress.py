@@ -23,6 +23,7 @@ from rich.spinner import Spinner
 from rich.table import Table
 from rich.text import Text
 
+from refinery.cli.interrupt import ending_with, prompt_exit
 from refinery.cli.printing import TextConsole, console, print_wide_table
 from refinery.errors.terminal import printable, wrap_prose
 from refinery.models.files.asking import describe_asking
@@ -268,3 +269,20 @@ def _show_matrix(out: Console, spec: Spec) -> None:
     if failed := sum(row["status"] == "failed" for row in store.cells()):
         out.print(f"{failed} cells failed: `{spec.command('train')}` retries them", markup=False)
     out.print(f"every score: {spec.store_path.parent / MATRIX}", soft_wrap=True)
+
+
+@contextmanager
+def measuring(command: str) -> Iterator[None]:
+    """Show the progress of measures, and stop promptly on a signal."""
+    from refinery.diagnostics import listening
+
+    display, stopped = Display(), "interrupted: the embeddings and measures so far are stored"
+
+    def report(what: str, done: int, total: int) -> None:
+        if total:
+            display.update(what, done, total)
+        else:
+            display.doing = what
+
+    with ending_with(stopped), prompt_exit(stopped), display.during(command), listening(report):
+        yield

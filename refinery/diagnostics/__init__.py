@@ -75,17 +75,18 @@ def run(
     pairs = pairs or read_pairs(store, fingerprint, against)
     stored = {row["family"]: row["detail"].get("by") for row in store.diagnostics(fingerprint, against)}
     given = {name: tool for name, tool in tools.items() if tool is not None}
-    for number, name in enumerate(families):
-        tell("measures", number, len(families))
+    for name in families:
+        tell(f"the measures of {name}")
         family = module(PACKAGE, name)
         if not all(key in given for key in family.NEEDS):
             continue
         own = {key: given[key] for key in (*family.NEEDS, *family.USES) if key in given}
         by = {"version": family.VERSION, "rows": pairs.digest, **_identities(own)}
         by |= {"libraries": [each for each in family.LIBRARIES if not missing_extra(each)]} if family.LIBRARIES else {}
+        if "reference" in family.USES:  # what was measured under a rule goes with the rule
+            by.setdefault("reference", None)
         if not _stands(stored.get(name), by):
             store.add_diagnostics(fingerprint, _both_subsets(family.measure, pairs, own, by), against)
-    tell("measures", len(families), len(families))
     return store.diagnostics(fingerprint, against)
 
 

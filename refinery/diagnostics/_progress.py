@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 
 type Listener = Callable[[str, int, int], None]
-"""Takes what is done, how much of it, and of how much."""
+"""Takes what is done, how much of it, and of how much; 0 if that is not counted."""
 
 PART = 250
 """Texts that are encoded between two reports."""
@@ -21,7 +21,7 @@ def listening(listener: Listener) -> Iterator[None]:
         yield
 
 
-def tell(what: str, done: int, total: int) -> None:
+def tell(what: str, done: int = 0, total: int = 0) -> None:
     if listener := _listener.get():
         listener(what, done, total)
 

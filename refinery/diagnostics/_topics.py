@@ -8,6 +8,7 @@ import numpy as np
 
 from refinery.diagnostics._pairs import Pair
 from refinery.diagnostics._progress import encode_texts
+from refinery.text.stems import stem_word
 from refinery.text.words import words
 
 MAX_TOPICS = 16
@@ -68,7 +69,10 @@ def _name_clusters(texts: Sequence[str], clusters: np.ndarray) -> dict[int, str]
     for cluster in np.unique(clusters):
         share = np.asarray(has_term[clusters == cluster].mean(axis=0)).ravel()
         weight = share * np.log(np.maximum(share, 1e-9) / overall)  # common here, and rare elsewhere
-        best = [terms[index] for index in np.argsort(-weight, kind="stable")[:NAMING_WORDS] if weight[index] > 0]
-        name = ", ".join(filter(None, best))
+        by_stem: dict[str, str] = {}
+        for index in np.argsort(-weight, kind="stable")[: 3 * NAMING_WORDS]:
+            if weight[index] > 0 and terms[index]:
+                by_stem.setdefault(stem_word(terms[index]), terms[index])
+        name = ", ".join(list(by_stem.values())[:NAMING_WORDS])
         names[cluster] = name if name and name not in names.values() else f"{name} (topic {cluster + 1})".strip()
     return names

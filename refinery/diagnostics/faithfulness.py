@@ -72,7 +72,7 @@ def measure(
         rows.append(share_row(FAMILY, "checked", np.array([pair.id in known.checked for pair in changed], dtype=bool)))
     if entailment is not None:
         unread = [pair for pair in _list_unread(changed, known) if are_english(pair.texts)][:ENTAILMENT_LIMIT]
-        rows.append(_count_doubts("not_entailed", unread, event_loop.run(_read_all(unread, entailment))))
+        rows.append(_count_doubts("not_entailed", unread, _read_all(unread, entailment)))
     return rows
 
 
@@ -109,13 +109,13 @@ def _shuffle(pair: Pair) -> str:
     return digest(pair.id)
 
 
-async def _read_all(pairs: Sequence[Pair], model: EntailmentModel) -> dict[str, Doubt | None]:
+def _read_all(pairs: Sequence[Pair], model: EntailmentModel) -> dict[str, Doubt | None]:
     async def predict(texts: list[TextPair]) -> np.ndarray:
         return model.predict(texts)
 
     doubts = {}
     for pair in pairs:
-        doubts[pair.id] = (await check_entailment(pair.texts, [predict])).doubt
+        doubts[pair.id] = event_loop.run(check_entailment(pair.texts, [predict])).doubt
         tell("entailment", len(doubts), len(pairs))
     return doubts
 

@@ -157,6 +157,15 @@ class Diagnosis:
         pairs = self._read_pairs(raw, refined)
         return Measured(raw, refined, len(pairs), pairs.fell_back, pairs.left_out, pairs.mixed_in, glance(pairs), [])
 
+    def group(self, raw: str, refined: str, by: str = "") -> list[Grouping]:
+        """Measure each topic, or each value of the column `by`; by default both, for every column with a few values."""
+        from refinery.diagnostics._groups import group_pairs
+        from refinery.diagnostics._verdicts import read_verdicts
+
+        step, pairs = self.fingerprint(refined), self._read_pairs(raw, refined)
+        verdicts = None if self.fingerprint(raw) else read_verdicts(self.store, step, pairs)
+        return group_pairs(self.store, step, pairs, self.tools[0]["encoder"], verdicts, by)
+
     def compare(
         self,
         raw: str,
@@ -166,15 +175,12 @@ class Diagnosis:
         max_tokens: int = 512,
         *,
         entailment: bool | None = False,
-        by: str | None = None,
     ) -> Measured:
         """Take every available measure. With `model`, a name from the spec, also measure its own answers to `rows` rows
         and the likelihoods of both sides. `entailment`: whether a cross-encoder reads answers that no step has checked;
-        None leaves out those of the shipped model, whose made-up words it does not know. `by`: also measure each topic
-        or each value of this column; "" takes the topics and every column with a few values."""
+        None leaves out those of the shipped model, whose made-up words it does not know."""
         from refinery import diagnostics
         from refinery.diagnostics._gates import find_gates, judge_gates
-        from refinery.diagnostics._groups import group_pairs
         from refinery.diagnostics._verdicts import read_verdicts
         from refinery.diagnostics.faithfulness import open_entailment
         from refinery.diagnostics.preference import Labels
@@ -185,9 +191,6 @@ class Diagnosis:
         if not against:
             tools["verdicts"] = read_verdicts(self.store, step, pairs)
             tools["sample"] = self._read_sample(refined)
-        groupings = []
-        if by is not None:  # first, since it refuses an unknown column
-            groupings = group_pairs(self.store, step, pairs, tools["encoder"], tools.get("verdicts"), by)
         if entailment or (entailment is None and self.spec and set(MODELS).isdisjoint(list_asked(self.spec))):
             tools["entailment"] = open_entailment(pairs, tools.get("verdicts"), notes, self.store)
         if reference and not against:
@@ -204,7 +207,7 @@ class Diagnosis:
         if not model and not any(row["family"] == "likelihood" for row in found):
             notes.append("no model was given: --model self adds distances to its own answers, and likelihoods")
         apart = pairs.fell_back, pairs.left_out, pairs.mixed_in
-        return Measured(raw, refined, len(pairs), *apart, found, notes, groupings)
+        return Measured(raw, refined, len(pairs), *apart, found, notes)
 
     def _read_sample(self, name: str) -> ReviewedSample | None:
         """A sample is of the texts that the steps delivered, before any review."""

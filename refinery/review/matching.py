@@ -121,16 +121,13 @@ def _are_alike(old: str | None, new: str) -> bool:
 
 def describe_stale(matches: Matches, file: str) -> list[str]:
     """Return a line for each kind of decision that no longer fits, with the first of them."""
-    changed = {
-        "are stale and not applied, since their rows have changed": [m for m in matches.stale if not m.is_applied],
-        "are stale, since their rows have changed; a drop or keep still holds": [
-            match for match in matches.stale if match.is_applied
-        ],
+    kinds = {
+        "not applied since their rows have changed": [each.decision for each in matches.stale if not each.is_applied],
+        "still held although their rows have changed": [each.decision for each in matches.stale if each.is_applied],
+        "whose rows are gone, held out or not recognised": matches.lost,
     }
-    kinds = {words: [match.decision for match in found] for words, found in changed.items()}
-    kinds["are stale, since their rows are gone, held out or changed beyond recognition"] = matches.lost
     return [
-        f"{len(found):,} decisions {words} (the first: {file}:{found[0].line}, {_name_row(found[0])})"
+        f"stale decisions, {words}: {len(found):,} (the first: {file}:{found[0].line}, {_name_row(found[0])})"
         for words, found in kinds.items()
         if found
     ]

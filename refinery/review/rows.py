@@ -1,7 +1,7 @@
 """The rows that a person can decide on: those that a step passes on, and those that a check has left out before it."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from refinery.records import SOURCE, TURN, Example, Message, find_question
@@ -15,23 +15,21 @@ from refinery.templates import same
 ID_COLUMNS = tuple(map(same, ("id", "uid", "uuid", "row_id", "example_id", "sample_id")))
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ReviewRow:
     example: Example
     """As the step passes it on; of a row that is left out, as the check saw it."""
     prompt: list[Message]
     """Before any of its turns was rewritten."""
     is_left_out: bool = False
+    own_id: str | None = field(init=False)
+    """The value of the user's id column. A row that a step made has its parent's columns, and so no id of its own."""
+    question: str = field(init=False)
 
-    @property
-    def own_id(self) -> str | None:
-        """A row that a step made has its parent's columns, and so no id of its own."""
-        return None if self.example.parents else read_own_id(self.example.meta)
-
-    @property
-    def question(self) -> str:
+    def __post_init__(self) -> None:
+        self.own_id = None if self.example.parents else read_own_id(self.example.meta)
         index = find_question(self.prompt)
-        return "" if index is None else self.prompt[index]["content"]
+        self.question = "" if index is None else self.prompt[index]["content"]
 
     def decide(self, kind: Kind, text: str | None = None, prompt: Sequence[Message] = (), **more: Any) -> Decision:
         """Return a decision on this row. `text`, `prompt`: the answer and the turns to deliver."""

@@ -13,6 +13,7 @@ from refinery.review.rows import ReviewRow, list_rows
 from refinery.review.sample import order_sample
 from refinery.store import history
 from refinery.store.store import Row, Store
+from refinery.text.words import overlap, words
 
 WEAK = 0.9
 """A sentence that follows with a lower probability puts its row in doubt."""
@@ -76,7 +77,8 @@ class Queue:
         unchecked = [pair for pair in pairs if pair.id not in verdicts.checked and pair.id not in doubts]
         for pair in unchecked[:READ_BY_RULES]:
             if doubt := verdicts.find_doubt(pair):
-                doubts[pair.id] = Finding("doubt", 0.5, doubt.reason.replace("_", " "), doubt)
+                kept = overlap(words(pair.raw), words(pair.refined), 1)  # the further it has moved, the more doubtful
+                doubts[pair.id] = Finding("doubt", 1 - kept if kept > 0 else 1, doubt.reason.replace("_", " "), doubt)
         for pair in unchecked[READ_BY_RULES:]:
             doubts[pair.id] = Finding("passed", 1, "not checked")
         return doubts
@@ -145,9 +147,9 @@ def _list_rejected(store: Store, step: Row) -> Iterator[tuple[str, Finding]]:
     for row in store.query(_REJECTED, [step["fingerprint"], step["upstream"]]):
         scores, reason = row["scores"] or {}, row["reason"]
         doubt = _pick(scores, "doubts", 0) or scores.get("doubt")
-        words = "another text of its row failed" if reason == JOINED else reason.replace("_", " ")
+        why = "another text of its row failed" if reason == JOINED else reason.replace("_", " ")
         support = _pick(scores, "entailment", 0) or 0.0
-        yield row["example_id"], Finding("rejected", support, words, doubt and Doubt(**doubt), row["response"])
+        yield row["example_id"], Finding("rejected", support, why, doubt and Doubt(**doubt), row["response"])
 
 
 def _pick(scores: Mapping[str, Any], name: str, candidate: int | None) -> Any:

@@ -14,6 +14,8 @@ from refinery.store.store import Row, Store
 from reports.blocks import clean, shorten
 from reports.view.rows import GLIMPSE
 
+TOPIC_PULL = 0.5
+"""The share of its topic's centre that is added to each row, since the clusters of real text overlap."""
 AXES = 30
 """Principal axes that t-SNE starts from."""
 
@@ -33,7 +35,10 @@ def map_rows(store: Store, step: str, encoder: Any) -> dict[str, Any]:
         return {"rows": len(pairs), "points": [], "topics": []}
     embedded = embed_pairs(sample, encoder)
     topics = find_topics(sample, embedded) or [""] * len(sample)
-    refined, raw = np.split(project(np.vstack([embedded.refined, embedded.raw])), 2)
+    labels = np.array(topics)
+    centres = {topic: embedded.raw[labels == topic].mean(axis=0) for topic in set(topics)}
+    pull = TOPIC_PULL * np.array([centres[topic] for topic in topics])
+    refined, raw = np.split(project(np.vstack([embedded.refined + pull, embedded.raw + pull])), 2)
     sql = f"SELECT example_id, {ACTION} AS action, {REASON} AS reason FROM outcomes o WHERE step = ?"
     outcomes = {row.pop("example_id"): row for row in store.query(sql, [step])}
     trained, cost = _costs(store, step)

@@ -1,6 +1,7 @@
 """The file of decisions, and what a run makes of it."""
 
 import json
+import re
 import stat
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -140,11 +141,8 @@ def test_after_a_typo_is_mended_a_drop_holds_an_edit_does_not_and_both_are_stale
     write_rows(rows[1:])
     said = " ".join(refine(url).err.split())
     assert read_answers() == {p: text for p, text in DECIDED.items() if p != "Arvik"} | {"Corsund": rewrite("Corsund")}
-    assert f"1 decisions are stale and not applied, since their rows have changed (the first: {DECISIONS}:3" in said
-    assert (
-        f"a drop or keep still holds (the first: {DECISIONS}:4" in said
-        and f"recognition (the first: {DECISIONS}:1" in said
-    )
+    for words, line in (("not applied since", 3), ("still held although", 4), ("whose rows are gone", 1)):
+        assert re.search(rf"stale decisions, {words}[^:]*: 1 \(the first: {DECISIONS}:{line},", said)
     with viewing() as client:
         assert [row["words"] for row in client.get("review", kind="stale")["rows"]] == [
             "edited",

@@ -119,7 +119,7 @@ def test_a_pair_from_documents_is_decided_with_its_wordings():
     with saying(lambda prompt: write_reply(prompt, spoil)) as url:
         assert call("refine", "camp.md", "--model", "m", "--model-url", url, *rules).code == 0
         rows = read_rows("camp_questions.jsonl")
-        assert [row["answer"] for row in rows].count(facts[1]) == 2
+        assert [row["answer"] for row in rows].count(facts[1]) == 2, "the pair and its one usable wording"
         wording = next(row for row in rows if row["answer"] == facts[1] and row["question"].startswith("Please"))
         write_rows([row | {"answer": TYPED} if row is wording else row for row in rows], "camp_questions.jsonl")
         with viewing("camp_questions.yaml") as client:

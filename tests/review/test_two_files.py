@@ -1,4 +1,4 @@
-"""Two files of rows: where they differ, in `diagnose` and in the viewer."""
+"""Two files of rows: where they differ, in `diagnose` and in the viewer. The step "pair_answers" joins them."""
 
 import random
 import re

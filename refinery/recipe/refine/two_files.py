@@ -5,7 +5,7 @@ The pairs are stored under a small spec, so every command on specs works for the
 
 import os
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, chdir
+from contextlib import ExitStack, chdir, contextmanager
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -30,7 +30,6 @@ from refinery.records import Example
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
-from reports.data import RAW
 
 STEP = "paired"
 
@@ -83,21 +82,24 @@ class TwoFiles:
         run_graph(spec, Store(spec.store_path), point="")
         return spec
 
-    def diagnose(self, *, entailment: bool, by: str = "") -> tuple[Measured, Spec | None]:
-        """Return all measures, and the spec under which the rows are stored; None in a folder that is read-only."""
+    @contextmanager
+    def opened(self) -> Iterator[Diagnosis]:
+        """Store the pairs for measuring; in a folder that is read-only, only for the block."""
         with ExitStack() as stack:
-            files, is_kept = self, os.access(".", os.W_OK)
-            if not is_kept:
+            files = self
+            if not os.access(".", os.W_OK):
                 files = replace(self, before=_make_absolute(self.before), after=_make_absolute(self.after))
                 stack.enter_context(chdir(stack.enter_context(TemporaryDirectory())))
-            diagnostics.tell("storing the rows", 0, 1)
+            diagnostics.tell("storing the rows")
             spec = files.store()
             store = Store(spec.store_path)
-            work = Diagnosis(store, spec, {step["name"]: step for step in read_points(store, spec)[0].steps})
-            measured = work.compare(RAW, STEP, entailment=entailment, by=by)
+            yield Diagnosis(store, spec, {step["name"]: step for step in read_points(store, spec)[0].steps})
+
+    def word(self, measured: Measured) -> Measured:
+        """Return the measures of the stored pairs in terms of the two files."""
         self._place_doubts(measured)
         notes = [note for note in measured.notes if not note.startswith(("without lengths in tokens", "no model"))]
-        return replace(self._describe(measured.rows, notes), groupings=measured.groupings), spec if is_kept else None
+        return replace(self._describe(measured.rows, notes), groupings=measured.groupings)
 
     def _describe(self, rows: list[Any], notes: list[str]) -> Measured:
         unpaired = len(self.after.rows) - len(self.pairs)

@@ -1,7 +1,7 @@
 """`refinery.refine`, `diagnose` and `view`: the commands of these names, for rows in a file or in memory."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from os import PathLike
 from pathlib import Path
 from typing import Any
@@ -18,10 +18,11 @@ from refinery.recipe.given_rows import GivenRows, holds_rows, provide_file, prov
 from refinery.recipe.options import RowOptions
 from refinery.recipe.refine.documents import QuestionsFile
 from refinery.recipe.refine.refine_file import PlannedFile, RefinedFile, refine_file
-from refinery.recipe.refine.two_files import pair_files, store_files
+from refinery.recipe.refine.two_files import STEP, pair_files, store_files
 from refinery.recipe.rows import survey_rows
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
+from reports.data import RAW
 from reports.view.server import Views
 
 
@@ -56,7 +57,9 @@ def diagnose(what: GivenRows, after: GivenRows | None = None, **options: Any) ->
     if after is not None:
         entailment, by = options.pop("entailment", True), options.pop("by", "")
         files = pair_files(provide_file(what), provide_file(after), **options)
-        return files.diagnose(entailment=entailment is not False, by=by)[0]
+        with files.opened() as work:
+            measured = _measure(work, (RAW, STEP), by, entailment=entailment is not False)
+        return files.word(measured)
     if isinstance(what, Store | Spec) or (isinstance(what, str | PathLike) and not holds_rows(Path(what))):
         return _diagnose_run(what, **options)
     return diagnose_rows(what, **options)
@@ -85,7 +88,12 @@ def _diagnose_run(
     reader, spec = resolve_run(run)
     chosen = choose_point(read_points(reader, spec, point))
     work = Diagnosis(Store(reader.path), chosen.spec, {row["name"]: row for row in chosen.steps})
-    return work.compare(*headline_pair(work.pairs(steps)), entailment=entailment, by=by)
+    return _measure(work, headline_pair(work.pairs(steps)), by, entailment=entailment)
+
+
+def _measure(work: Diagnosis, pair: tuple[str, str], by: str, *, entailment: bool | None) -> Measured:
+    groupings = work.group(*pair, by)  # first, since it refuses an unknown column
+    return replace(work.compare(*pair, entailment=entailment), groupings=groupings)
 
 
 def view(*what: Store | Spec | Path | str, port: int = 0) -> Page:

@@ -14,7 +14,7 @@ async function showMap() {
   skills = [...new Set(points.map((point) => point.lost).filter(Boolean))].sort();
   const sampled = points.length < found.rows ? `A sample of ${count(points.length)} of ${counted(found.rows, "row")}` : counted(found.rows, "row");
   $(".note", main).textContent = points.length
-    ? `${sampled}, each placed by its question and answer (t-SNE): neighbours are alike, but longer distances mean little.${costly(found.trained)}`
+    ? `${sampled}, each placed by its topic, question and answer (t-SNE): neighbours are alike, but longer distances mean little.${costly(found.trained)}`
     : "This step delivers too few rows for a map.";
   draw();
 }
@@ -66,8 +66,8 @@ function draw() {
   const pen = canvas.getContext("2d"), ends = points.flatMap((point) => [point.refined, point.raw]);
   const side = (axis) => ends.map((place) => place[axis]).reduce(([low, high], value) => [Math.min(low, value), Math.max(high, value)], [Infinity, -Infinity]);
   const [[left, right], [low, high]] = [side(0), side(1)], edge = 14;
-  const scale = Math.min((box.width - 2 * edge) / (right - left || 1), (box.height - 2 * edge) / (high - low || 1));
-  view = ([x, y]) => [box.width / 2 + (x - (left + right) / 2) * scale, box.height / 2 - (y - (low + high) / 2) * scale];
+  const [wide, tall] = [(box.width - 6 * edge) / (right - left || 1), (box.height - 2 * edge) / (high - low || 1)];
+  view = ([x, y]) => [box.width / 2 + (x - (left + right) / 2) * wide, box.height / 2 - (y - (low + high) / 2) * tall];
   pen.scale(dense, dense);
   const style = getComputedStyle(document.documentElement), named = (name) => style.getPropertyValue(name).trim();
   const legend = new Map(), size = points.length > 1500 ? 2 : 3.2;

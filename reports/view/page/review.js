@@ -74,8 +74,8 @@ function choiceOf(choice, row) {
   }
   const reference = text(choice.beside.raw, "del"), rewrite = text(choice.beside.refined, "ins");
   return [
-    make("div", { className: "pair" }, column(isAnswer ? "Original" : `${title}, original`, reference), column(verdict ? `Rewrite (${verdict})` : "Rewrite", rewrite)),
     doubted(choice.doubt, reference, rewrite),
+    make("div", { className: "pair" }, column(isAnswer ? "Original" : `${title}, original`, reference), column(verdict ? `Rewrite (${verdict})` : "Rewrite", rewrite)),
   ];
 }
 
