@@ -22,6 +22,9 @@ Message = dict[str, str]
 SOURCE = "source"
 """The name of the unprocessed source rows in a spec's `from:` and `data:`."""
 
+DECISIONS_SUFFIX = ".decisions.jsonl"
+"""Of the file beside a spec that has a person's decisions on its rows."""
+
 UNFINISHED = "response_unfinished"
 """The column that is true where the token limit ended the response. Trainers add no end token to it."""
 

@@ -12,6 +12,7 @@ WORDS = {
     "doubts": "in doubt: {}",
     "weakest": "least supported: {}",
     "judge_trial": f"the judge got {{}} of {len(KNOWN_PAIRS)} known texts right",
+    "valid": "usable drafts: {}",
     "mean": "mean grade {}",
     "stop_at": "a grade of {} ends the rounds",
     "min_score": "a grade of {} is needed",

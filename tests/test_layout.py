@@ -22,7 +22,7 @@ ORDER = (
     "anchors store",
     "data models",
     "checks",
-    "spec review",
+    "spec",
     "ops",
     "graph",
     "diagnostics plan",

@@ -24,7 +24,7 @@ from reports.versions import MEASURED, PointMeasures, tabulate_groups, tabulate_
 
 WIDTH = 80
 VALUE, COUNT = 24, 8
-MOST = 11
+MOST = 10
 """Measures shown; each takes two lines."""
 LABEL = 30
 """Longer labels of points are listed above their table."""

@@ -13,6 +13,7 @@ from refinery.cli.progress import Display, spinner
 from refinery.pipeline import retry as retrying
 from refinery.pipeline.progress import to_stderr
 from refinery.pipeline.run import NotDelivered
+from refinery.recipe.refine.renew import renewing
 from refinery.recipe.refine.renew import run as run_pipeline
 from refinery.recipe.spec_file import warn_of_changed_rows
 from refinery.spec.load import load_spec, resolve_rest
@@ -285,7 +286,7 @@ def retry(
     set_: Overrides = [],  # noqa: B006
 ) -> None:
     loaded = load_spec(spec, set_)
-    resolve_rest(loaded)
-    with interruptible(loaded):
+    with interruptible(loaded), renewing(loaded, to_stderr):
+        resolve_rest(loaded)
         for point in loaded.points:
             retrying.retry(point.spec, reason, Display())

@@ -23,6 +23,7 @@ from refinery.data.public.samples import draw_if_missing
 from refinery.data.settings import Layout
 from refinery.data.turns import laid_open
 from refinery.errors import UserError, did_you_mean, list_some
+from refinery.records import DECISIONS_SUFFIX
 
 JSON = (".json", ".jsonl", ".ndjson")
 SHEETS = (".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
@@ -107,8 +108,8 @@ def files_of(path: Path, layout: Layout = "auto") -> tuple[list[Path], str]:
     if path.is_file():
         return [path], ""
     if not path.is_dir():
-        return sorted(filter(Path.is_file, Path(path.anchor).glob(str(path.relative_to(path.anchor)))), key=_order), ""
-    found = {file: str(file.relative_to(path)) for file in sorted(path.rglob("*"), key=_order) if file.is_file()}
+        return sorted(filter(_is_data, Path(path.anchor).glob(str(path.relative_to(path.anchor)))), key=_order), ""
+    found = {file: str(file.relative_to(path)) for file in sorted(path.rglob("*"), key=_order) if _is_data(file)}
     found = {file: name for file, name in found.items() if names_rows(name) and not re.search(r"(^|/)[._]", name)}
     splits = {file: match[1] for file, name in found.items() if (match := SPLIT.search(name.lower()))}
     train = [file for file, split in splits.items() if split == "train"]
@@ -116,6 +117,10 @@ def files_of(path: Path, layout: Layout = "auto") -> tuple[list[Path], str]:
     if not train or not left:
         return list(found), ""
     return train, f"{path}: only the files of its split train are read, not {', '.join(left)}"
+
+
+def _is_data(file: Path) -> bool:
+    return file.is_file() and not file.name.endswith(DECISIONS_SUFFIX)
 
 
 def _list_documents(path: Path) -> tuple[list[Path], str]:

@@ -14,8 +14,8 @@ from refinery.diagnostics._topics import embed_pairs, find_topics
 from refinery.diagnostics._verdicts import Verdicts
 from refinery.diagnostics.length import measure_word_ratio
 from refinery.errors import check_known
+from refinery.ops._review.rows import read_examples
 from refinery.records import OWN_PREFIX
-from refinery.review.rows import read_examples
 from refinery.store.store import Store
 
 FAMILY, TOPIC, EMPTY = "groups", "topic", "(empty)"

@@ -8,8 +8,8 @@ from typing import Any
 from refinery.checks.faithfulness import Checked, Doubt, Texts, check_rules
 from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.graph.row_totals import origins
+from refinery.ops._review.applying import OP, REASONS
 from refinery.records import digest
-from refinery.review.applying import OP, REASONS
 from refinery.store.history import Shown
 from refinery.store.outcomes import outcome
 from refinery.store.store import Store

@@ -44,7 +44,7 @@ def sample_changed(pairs: Pairs) -> list[Pair]:
 @dataclass(frozen=True)
 class ReviewedSample:
     marks: Mapping[str, bool]
-    """Whether each row was wrong, by its id (refinery/review/sample.py)."""
+    """Whether each row was wrong, by its id (refinery/ops/_review/sample.py)."""
 
     @property
     def identity(self) -> str:

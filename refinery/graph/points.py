@@ -10,7 +10,7 @@ from refinery.graph.steps import has_params
 from refinery.graph.stored_run import read_written, stored_spec
 from refinery.records import SOURCE, canonical
 from refinery.spec.spec import Spec, fingerprints, order, shown
-from refinery.store.graphs import StoredPoint, list_points, list_versions, read_graph, set_points
+from refinery.store.graphs import StoredPoint, list_points, list_reviews, list_versions, read_graph, set_points
 from refinery.store.history import latest
 from refinery.store.store import Row, Store
 
@@ -55,11 +55,12 @@ def read_points(store: Store, spec: Spec | None, wanted: str = "") -> list[Point
     specs = {each.id: each.spec for each in spec.points} if spec else {}
     found = []
     for point in match_points(stored, wanted, spec._overrides if spec else ()):
+        reviews = [step["name"] for step in list_reviews(store, point.id)]  # no spec names them
+        shown_names = names and [*names, *reviews]
         if is_recorded:
-            steps = next((each.steps for each in list_versions(store, point.id)), [])
-            steps = [step for step in steps if not names or step["name"] in names or step["op"] == "review"]
+            steps = next((each.steps for each in list_versions(store, point.id, shown_names)), [])
         else:
-            steps = latest(store, names)
+            steps = [step for step in latest(store, shown_names) if step["op"] != "review" or step["name"] in reviews]
         found.append(PointSteps(point, specs.get(point.id, spec), steps))
     return found
 

@@ -9,12 +9,12 @@ from typing import Any
 
 from pydantic import PrivateAttr
 
+from refinery.data.formats.decisions import Decision
 from refinery.errors import UserError
 from refinery.ops._context import Context
+from refinery.ops._review.applying import decide_rows, overrule
 from refinery.ops._table import TableParams, kept
 from refinery.records import Outcome
-from refinery.review.applying import decide_rows, overrule
-from refinery.review.decisions import Decision
 
 VERSION = 1
 

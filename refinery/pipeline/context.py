@@ -4,7 +4,6 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import partial
 from typing import TYPE_CHECKING
 
 from refinery.errors import UserError
@@ -13,9 +12,10 @@ from refinery.graph.run import StepProgress, StepResult, run_graph
 from refinery.graph.steps import Resolved, is_complete, resolved
 from refinery.models.local.devices import describe_device, is_out_of_memory
 from refinery.models.local.resident import keeping_below
+from refinery.ops._review.applying import OP, correct_items, read_decided
 from refinery.params import marked
 from refinery.pipeline.progress import Progress
-from refinery.records import SOURCE, Example
+from refinery.records import SOURCE, Example, Outcome
 from refinery.spec.spec import Point, Spec
 from refinery.store.store import Row, Store
 from trainers import processes
@@ -78,7 +78,17 @@ class RunContext:
         from evals.benchmarks.own import read_step_rows
 
         heldout = self.examples(spec, SOURCE, "test") if spec.source else []
-        return heldout + (read_step_rows(spec.evaluate, partial(self.examples, spec)) if spec.evaluate else [])
+        if spec.evaluate is None:
+            return heldout
+        decided: dict[str, Outcome] = {}
+        for name, step in spec.graph.items():
+            if step.op == OP:
+                decided |= read_decided(self.store, self.steps(spec)[name])
+
+        def read_step(name: str, split: str) -> list[Example]:
+            return list(correct_items(self.examples(spec, name, split), decided))
+
+        return heldout + read_step_rows(spec.evaluate, read_step)
 
     def run_graph(self, spec: Spec, *, is_whole: bool = False) -> dict[str, StepResult]:
         """Run the spec's graph, and name the device of each model that answers in this process. `is_whole`: it is not

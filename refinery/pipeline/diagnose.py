@@ -211,10 +211,10 @@ class Diagnosis:
 
     def _read_sample(self, name: str) -> ReviewedSample | None:
         """A sample is of the texts that the steps delivered, before any review."""
+        from refinery.data.formats.decisions import read_decisions
         from refinery.diagnostics.faithfulness import ReviewedSample
-        from refinery.review.decisions import read_decisions
-        from refinery.review.rows import list_rows
-        from refinery.review.sample import mark_sample
+        from refinery.ops._review.rows import list_rows
+        from refinery.ops._review.sample import mark_sample
 
         if self.spec is None or self.spec.decisions_file is None:
             return None

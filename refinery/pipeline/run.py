@@ -9,6 +9,7 @@ from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from refinery.data.formats.decisions import read_decisions
 from refinery.data.notes import named_in, unused
 from refinery.errors import UserError, check_known, together
 from refinery.graph import output
@@ -23,16 +24,16 @@ from refinery.lab import MODELS
 from refinery.models.files.asking import find_shared_system, write_asking
 from refinery.models.local.cpu import has_bfloat16, limit_spinning
 from refinery.models.local.devices import default_device, find_machine, format_bytes, release_memory, using_device
+from refinery.ops._review.matching import describe_stale, match_decisions
+from refinery.ops._review.rows import list_rows
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress, describe, seconds
 from refinery.pipeline.rewriters import train_rewriters
+from refinery.pipeline.stored_spec import keep_to_last_run
 from refinery.plan.doctor_devices import find_unusable_gpu
 from refinery.plan.keys import refuse_shared_key
 from refinery.plan.libraries import all_libraries
 from refinery.records import SOURCE
-from refinery.review.decisions import read_decisions
-from refinery.review.matching import describe_stale, match_decisions
-from refinery.review.rows import list_rows
 from refinery.spec import catalog
 from refinery.spec.auto.review import list_delivered
 from refinery.spec.load import resolve_rest, resolve_spec
@@ -78,6 +79,8 @@ def run(
             train(spec, RunContext(store, "", Progress(lambda line: None)))
         return store
     store, progress = Store(spec.store_path), progress or Progress()
+    if "review" in spec.auto_values and {"refine", "train"}.isdisjoint(wanted):  # new ones have reached no weights
+        keep_to_last_run(spec, store)
     restrict_store(store, spec)
     with store.run_lock(), all_libraries(spec), using_device(spec.device), _keeping_datasets(spec):
         run_id = record_run(store, spec)

@@ -7,13 +7,14 @@ from os import PathLike
 from pathlib import Path
 
 from refinery.data.files import absent
+from refinery.data.formats.decisions import name_decisions
 from refinery.errors import UserError
 from refinery.graph.stored_run import stored_spec
-from refinery.review.decisions import name_decisions
 from refinery.spec.auto.review import recall_decisions
 from refinery.spec.load import attach_decisions, checked, load_spec
 from refinery.spec.spec import Spec
 from refinery.spec.yaml import read
+from refinery.store.graphs import list_reviews
 from refinery.store.runs import RUNS, store_in
 from refinery.store.store import Store
 
@@ -45,16 +46,20 @@ def _load_for_reading(path: Path, overrides: Sequence[str], *, files: bool) -> S
     spec = load_spec(path, overrides, files=files)
     if not spec.store_path.exists():
         return spec
-    lacks_rows = _lacks_rows(spec)
-    if not (lacks_rows or name_decisions(path).exists()):
-        return spec
-    runs = [run for run in Store(spec.store_path, read_only=True).runs() if run["name"] == spec.name]
-    recorded = next((run["auto_values"] for run in runs if run["auto_values"]), None)
-    if lacks_rows and recorded:
-        spec = checked(read(path, overrides), path, overrides, files, recorded)
-        attach_decisions(spec, name_decisions(path))
-    recall_decisions(spec, recorded)
+    if _lacks_rows(spec):
+        runs = (run for run in Store(spec.store_path, read_only=True).runs() if run["name"] == spec.name)
+        if recorded := next((run["auto_values"] for run in runs if run["auto_values"]), None):
+            spec = checked(read(path, overrides), path, overrides, files, recorded)
+            attach_decisions(spec, name_decisions(path))
+    if name_decisions(path).exists():
+        keep_to_last_run(spec, Store(spec.store_path, read_only=True))
     return spec
+
+
+def keep_to_last_run(spec: Spec, store: Store) -> None:
+    """Give the spec the decisions that its stored rows have."""
+    reviews = list_reviews(store, spec.points[0].id)
+    recall_decisions(spec, reviews[0]["params"]["digest"] if reviews else "")
 
 
 def find_spec(store: Store) -> Spec | None:

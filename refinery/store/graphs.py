@@ -92,3 +92,10 @@ def list_versions(store: Store, point: str, names: Iterable[str] = ()) -> list[G
         if row["fingerprint"] and (not wanted or row["name"] in wanted):
             steps.append(row)
     return [GraphVersion(*key, in_order(steps)) for key, steps in versions.items()]
+
+
+def list_reviews(store: Store, point: str) -> list[Row]:
+    """Return the steps by which the last run applied a person's decisions."""
+    graph = read_graph(store, point)
+    steps = ((name, store.step(each)) for name, each in graph.fingerprints.items()) if graph else ()
+    return [{**step, "name": name} for name, step in steps if step and step["op"] == "review"]

@@ -336,7 +336,7 @@ def _row_shown(store: Store, steps: Sequence[Row], example_id: str, what: str) -
 
 
 def list_dropped(store: Store, steps: Sequence[Row], ids: Iterable[str]) -> set[str]:
-    """Return those of the ids that one of the steps dropped."""
-    sql = """SELECT example_id FROM outcomes WHERE action = 'dropped' AND list_contains(?::VARCHAR[], step)
-             AND list_contains(?::VARCHAR[], example_id)"""
+    """Return those of the ids that one of the steps dropped, or that a person has edited."""
+    sql = """SELECT example_id FROM outcomes WHERE (action = 'dropped' OR reason = 'edited')
+             AND list_contains(?::VARCHAR[], step) AND list_contains(?::VARCHAR[], example_id)"""
     return {row["example_id"] for row in store.query(sql, [[step["fingerprint"] for step in steps], list(ids)])}

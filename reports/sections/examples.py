@@ -29,7 +29,7 @@ def _row(row: RowShown) -> list[Block]:
     texts = {"Question": row.question, "Reference": row.answer, "Refused": row.rejected, "Response": row.response}
     texts = {label: text for label, text in texts.items() if text}
     if not texts:
-        return [title, Paragraph("A dropped row is not quoted; `refinery show --row` has it.", "note")]
+        return [title, Paragraph("A dropped or edited row is not quoted; `refinery show --row` has it.", "note")]
     blocks: list[Block] = [title, _side(texts)]
     if row.scores:
         text = "\n".join(f"{step}: {json.dumps(scores, ensure_ascii=False)}" for step, scores in row.scores.items())

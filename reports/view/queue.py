@@ -8,9 +8,9 @@ from refinery.checks.faithfulness import Doubt
 from refinery.data.turns import replace_text
 from refinery.diagnostics._pairs import Pair
 from refinery.diagnostics._verdicts import JUDGING, read_row_verdicts
+from refinery.ops._review.rows import ReviewRow, list_rows
+from refinery.ops._review.sample import order_sample
 from refinery.records import JOINED, TURN, Message
-from refinery.review.rows import ReviewRow, list_rows
-from refinery.review.sample import order_sample
 from refinery.store import history
 from refinery.store.store import Row, Store
 from refinery.text.words import overlap, words
@@ -57,6 +57,7 @@ class Choice:
 
 class Queue:
     def __init__(self, store: Store, fingerprint: str):
+        self.fingerprint = fingerprint
         self.rows = {row.example.id: row for row in list_rows(store, fingerprint)}
         self.sample = [row.example.id for row in order_sample(self.rows.values())]
         lineage = history.list_lineage(store, fingerprint)
@@ -98,6 +99,8 @@ class Queue:
             finding, rewrite = rejected, rejected.text
         elif rewrite is not None or example.parents:
             finding = self._doubted.get(example.id) or self._find_passed(example.id, example.response)
+        elif (passed := self._passed.get(example.id)) and passed.text != example.answer:
+            finding, rewrite = Finding("unchanged", 0, "it passed, but the original was picked"), passed.text
         else:
             finding = UNCHANGED
         return [*choices, Choice("answer", example.answer, rewrite, finding)]

@@ -11,13 +11,13 @@ from typing import Any
 
 from pydantic import BaseModel
 
+from refinery.data.formats.decisions import Decision, Kind, add_decisions, read_decisions, remove_decisions
 from refinery.diagnostics.faithfulness import describe_sample, measure_sample
 from refinery.errors import UserError
+from refinery.ops._review.matching import Match, Matches, match_decisions
+from refinery.ops._review.rows import ReviewRow
+from refinery.ops._review.sample import digest_delivered, mark_sample
 from refinery.records import digest
-from refinery.review.decisions import Decision, Kind, add_decisions, read_decisions, remove_decisions
-from refinery.review.matching import Match, Matches, match_decisions
-from refinery.review.rows import ReviewRow
-from refinery.review.sample import digest_delivered, mark_sample
 from refinery.store.store import Store
 from reports.blocks import clean, shorten
 from reports.view import rows
@@ -137,8 +137,7 @@ class Review:
         }
 
     def _digest_list(self, ids: Sequence[str]) -> str:
-        findings = self.queue.findings
-        return digest([[row_id, findings[row_id].text if row_id in findings else None] for row_id in ids])
+        return digest([self.queue.fingerprint, list(ids)])
 
     def _glimpse(self, row_id: str) -> dict[str, Any]:
         if lost := self.lost.get(row_id):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from refinery.cli.diagnose_headline import LOOKS, show_headline
+from refinery.cli.diagnose_headline import LOOKS, QUICK, show_glance, show_headline
 from refinery.diagnostics import PACKAGE, all_families, meaning
 from refinery.pipeline.diagnose import Measured, headline_pair
 from refinery.spec.catalog import module
@@ -17,6 +17,7 @@ def row(family, name, value, low=None, high=None, n=50):
 def shown(capsys, monkeypatch, *rows, fell_back=0, pairs=50, mixed_in=0):
     monkeypatch.setenv("COLUMNS", "80")
     found = Measured("raw", "last", pairs, fell_back, 0, mixed_in, list(rows), ["a note " * 40])
+    show_glance(found)
     show_headline(found, [("raw", "first")])
     return capsys.readouterr().out.splitlines()
 
@@ -63,7 +64,7 @@ def test_rows_that_fell_back_do_not_hide_the_others(capsys, monkeypatch):
 
 @pytest.mark.parametrize("value", [0.0, 0.5, 1.0, -1234.5])
 def test_it_fits_40_lines_of_80_columns_whatever_is_measured(capsys, monkeypatch, value):
-    rows = [row(FAMILIES[look.name], look.name, value, value - 0.01, value + 0.01, 12345) for look in LOOKS]
+    rows = [row(FAMILIES[look.name], look.name, value, value - 0.01, value + 0.01, 12345) for look in (*QUICK, *LOOKS)]
     rows += [row("quality", f"false_accepts:a_very_long_name_of_a_step_{n}", 0.9, 0.8, 1.0) for n in range(5)]
     lines = shown(capsys, monkeypatch, *rows, fell_back=1, mixed_in=7)
     assert len(lines) <= 40 and max(map(len, lines)) <= 80

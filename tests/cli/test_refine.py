@@ -205,7 +205,7 @@ def test_two_files_are_paired_by_question() -> None:
     assert (found["pairs"], measures["doubtful"], measures["not_entailed"]) == (5, (1, 4), (1, 3))
     assert "after.jsonl:6" in found["notes"][0] and "1 rows of bus.jsonl" in found["notes"][1]
     shown = call("diagnose", "bus.jsonl", "after.jsonl").out
-    assert shown.index("contradicted: From the square, the bus arrives") < shown.index("words, refined over")
+    assert shown.index("words, refined over") < shown.index("contradicted: From the square, the bus arrives")
     write_lines("other.jsonl", [{"question": "Who drives?", "answer": "A driver does."}])
     assert "--prompt-column" in call("diagnose", "bus.jsonl", "other.jsonl").err
 

@@ -1,6 +1,5 @@
 """The file of decisions, and what a run makes of it."""
 
-import json
 import re
 import stat
 from concurrent.futures import ThreadPoolExecutor
@@ -9,8 +8,11 @@ from pathlib import Path
 import pytest
 
 import refinery
+from refinery.data.files import files_of
+from refinery.data.formats.decisions import Decision, add_decisions, read_decisions, remove_decisions
 from refinery.errors import UserError
-from refinery.review.decisions import Decision, add_decisions, read_decisions, remove_decisions
+from refinery.pipeline.context import RunContext
+from refinery.pipeline.progress import Progress
 from tests.cli_tools import call
 from tests.review.ferry import (
     DECISIONS,
@@ -221,6 +223,29 @@ def test_they_reach_every_method_and_a_row_that_a_check_dropped_comes_back(url):
         TYPED if port == "Corsund" else original(port) for port in DECIDED
     ]
     assert [row.answer for row in learnt["refined"] if row.response == TYPED] == [TYPED]
+    assert "Corsund leaves" not in Path("saved.jsonl").read_text(), "what an edit removed is not exported"
+
+
+def test_the_test_of_recall_expects_what_was_decided():
+    write_rows()
+    Path("faq.yaml").write_text(
+        "source: {path: rows.jsonl, aim: knowledge}\ntrain: {methods: {sft: {method: sft}}}\nevaluate: {}"
+    )
+    decide(
+        {"id": "arvik", "decision": "drop"},
+        {"id": "holm", "decision": "edit", "text": TYPED},
+        path="faq.decisions.jsonl",
+    )
+    spec = refinery.load_spec("faq.yaml")
+    run = RunContext(refinery.run(spec, ["refine"]), "", Progress())
+    asked = [row.answer for row in run.read_test_rows(spec) if row.split == "own/recall"]
+    assert sorted(asked) == sorted([*map(original, PORTS[1:-1]), TYPED])
+
+
+def test_a_file_of_decisions_is_no_part_of_a_folder_of_rows():
+    write_rows()
+    decide({"id": "arvik", "decision": "drop"})
+    assert files_of(Path())[0] == files_of(Path("*.jsonl"))[0] == [Path("rows.jsonl")]
 
 
 def test_a_decision_made_during_a_run_waits_for_the_next(url, monkeypatch):
@@ -243,4 +268,7 @@ def test_commands_that_read_show_the_last_run_until_the_next(url):
     shown = call("show", SPEC, "reviewed", "--action", "dropped", "--json", *RULES_ALONE)
     assert shown.json["total"] == 1
     assert "reviewed" in call("plan", SPEC, *RULES_ALONE).out
-    assert json.loads(DECISIONS.read_text().splitlines()[-1])["id"] == "holm"
+    DECISIONS.unlink()
+    refine(url)
+    Path(SPEC).unlink()
+    assert refinery.export("runs/rows_refine", "faithful", "all.jsonl").counts == {"train": 8}

@@ -179,11 +179,11 @@ WALK = """(async () => {
         press(key);
         await until(() => !document.querySelector("[aria-busy]"));
         const main = document.querySelector("main:not([hidden])");
-        shown[main.id] = [main.innerText, document.querySelector("#trouble").textContent, document.documentElement.scrollWidth - innerWidth];
+        shown[main.id] = [main.innerText, $("#trouble").textContent, document.documentElement.scrollWidth - innerWidth];
     }
     await until(() => document.querySelector("#review .keys"));
     press("d");
-    await until(() => document.querySelector("#review .done").textContent || document.querySelector("#trouble").textContent);
+    await until(() => $("#review .done").textContent || $("#trouble").textContent);
     return JSON.stringify(shown);
 })()"""
 

@@ -129,7 +129,7 @@ def test_a_sample_gives_an_estimate_in_the_viewer_diagnose_and_the_report(client
     estimate = f"Of the delivered rows, 40% [{100 * low:.0f}, {100 * high:.0f}] are wrong, by a random sample of 5"
     assert client.get("review")["estimate"].startswith(estimate)
     assert estimate in " ".join(call("diagnose", SPEC, "--no-entailment", *RULES_ALONE).out.split())
-    refinery.run(refinery.load_spec(SPEC, RULES_ALONE[1::2]))
+    refinery.run(refinery.load_spec(SPEC, RULES_ALONE[1::2]), ["report"])
     assert estimate in Path("runs/rows_refine/report.md").read_text().replace("\\", "")
     refine(url, "--set", "graph.rewritten.prompt=Say nothing about {{ answer[:3] }}")
     assert client.get("review")["estimate"] == "", "the sample was of other texts"

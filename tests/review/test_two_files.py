@@ -12,6 +12,7 @@ import numpy as np
 import pytest
 
 import refinery
+from refinery.diagnostics._gates import reference_of
 from tests.cli_tools import call
 from tests.review.ferry import WordEncoder, read_rows, viewing, write_rows
 
@@ -115,3 +116,30 @@ refinery.cli.main()
         lines = list(takewhile("encoding\n".__ne__, process.stdout))
         process.send_signal(signal.SIGTERM)
         assert process.wait(20) == 143 and "72 pairs" in lines[0]
+
+
+def test_rows_that_a_query_only_looks_up_are_no_lost_data_and_a_corrected_row_has_not_fallen_back():
+    Path("join.yaml").write_text("""
+        source: {path: before.jsonl}
+        sources: {later: {path: after.jsonl}}
+        graph:
+          failed: {op: sql, from: source, query: "SELECT id, true AS fell_back FROM source"}
+          joined:
+            op: sql
+            from: [failed, later]
+            query: SELECT f.id, l.answer AS response FROM failed f JOIN later l USING (question) WHERE f.weight >= 1
+    """)
+    done = call("run", "join.yaml", "--stage", "refine")
+    assert re.search(r"joined: 72 rows: .*70 changed.*", done.err) and "2 dropped (not_selected)" in done.err
+    assert not any(row.fell_back for row in refinery.open_store("runs/join").examples("joined"))
+    with viewing("join.yaml") as client:
+        assert client.get("runs")["runs"][0]["steps"][-1]["rows"] == client.get("rows", step="joined")["total"] == 72
+
+
+@pytest.mark.parametrize(
+    ("answer", "has_rule"), [("{{ answer }} is what one needs to know.", False), ("{{ subject }}", True)]
+)
+def test_prose_is_not_marked_by_a_rule_for_short_answers(answer, has_rule):
+    source = f'source: {{path: before.jsonl, prompt: "{{{{ question }}}}", answer: "{answer}", aim: task}}'
+    Path("train.yaml").write_text(f"{source}\ntrain: {{methods: {{sft: {{method: sft}}}}}}")
+    assert (reference_of([], refinery.load_spec("train.yaml")) is not None) == has_rule

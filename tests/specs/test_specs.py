@@ -116,7 +116,7 @@ def steps() -> Iterator[tuple[str, str, object]]:
 
 def test_every_op_has_a_spec() -> None:
     used = {op for _, op, _ in steps()}
-    assert used == set(catalog.names(catalog.OPS))
+    assert used == set(catalog.names(catalog.OPS)) - {"pair_answers", "review"}  # the commands add these
 
 
 @pytest.mark.slow

@@ -7,16 +7,16 @@ from pathlib import Path
 
 from refinery.data import export as exporting
 from refinery.data.export import SPLITS
+from refinery.data.formats.decisions import read_decisions
 from refinery.errors import UserError, check_known, did_you_mean
 from refinery.graph.points import PointSteps, choose_point, read_points
 from refinery.graph.steps import has_params
+from refinery.ops._review.applying import OP, decide_rows, overrule, read_decided
+from refinery.ops._review.matching import describe_stale, match_decisions
+from refinery.ops._review.rows import list_rows
 from refinery.ops.pairs import noting, pairs_of
 from refinery.pipeline.stored_spec import find_spec, resolve_run
 from refinery.records import Outcome
-from refinery.review.applying import OP, REASONS, decide_rows, overrule
-from refinery.review.decisions import read_decisions
-from refinery.review.matching import describe_stale, match_decisions
-from refinery.review.rows import list_rows
 from refinery.spec.auto.review import list_delivered
 from refinery.spec.spec import Spec
 from refinery.store.store import Row, Store
@@ -88,8 +88,7 @@ def _decide(
         if step["op"] == OP:
             return None, []
         reviews = [each for each in point.steps if each["op"] == OP and each["upstream"] == [step["fingerprint"]]]
-        stored = (outcome for each in reviews for _, outcome in store.stream(each["fingerprint"]))
-        return {each.example_id: each for each in stored if each.reason in REASONS}, []
+        return read_decided(store, reviews[0]["fingerprint"]) if reviews else {}, []
     decisions = read_decisions(spec.decisions_file)
     fingerprint = step["upstream"][0] if step["op"] == OP else step["fingerprint"]
     if not decisions:

@@ -13,6 +13,7 @@ from refinery.data.formats.write_back import replacing
 from refinery.data.settings import SourceSpec
 from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
+from refinery.ops._review.applying import OP
 from refinery.ops.reword import WORDING_TOKENS
 from refinery.ops.uncovered import measure_coverage
 from refinery.outputs import refuse_foreign, refuse_unwritable
@@ -33,7 +34,6 @@ from refinery.recipe.sections import JudgeOptions
 from refinery.recipe.settings import Settings
 from refinery.recipe.spec_file import format_command, is_written, load_written, name_after, write_spec
 from refinery.records import PASSED_ON, SOURCE, Example, Outcome
-from refinery.review.applying import OP
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from refinery.store import history

@@ -14,13 +14,13 @@ from pathlib import Path
 from pydantic import BaseModel
 
 from refinery.data import files
+from refinery.data.formats.decisions import Decision, add_decisions
 from refinery.data.formats.write_back import APART
 from refinery.data.settings import SourceSpec, SplitSpec
 from refinery.data.sources import read_source
 from refinery.errors import UserError
+from refinery.ops._review.rows import ReviewRow, list_rows, read_examples, read_own_id
 from refinery.records import Example, Message, digest, file_digest
-from refinery.review.decisions import Decision, add_decisions
-from refinery.review.rows import ReviewRow, list_rows, read_examples, read_own_id
 from refinery.spec.spec import Spec
 from refinery.store import history
 from refinery.store.store import Store
@@ -43,7 +43,7 @@ class WrittenFile(BaseModel):
 
 
 def _find_record(spec: Spec) -> Path:
-    return spec.store_path.parent / "written" / "record.json"
+    return spec.store_path.parent / ".written" / "record.json"
 
 
 def _find_copy(spec: Spec, written: WrittenFile) -> Path:

@@ -17,6 +17,8 @@ from refinery.graph.points import choose_point, read_points
 from refinery.graph.row_totals import Fate, fate
 from refinery.graph.steps import source_fingerprints
 from refinery.models.local.cpu import limit_spinning
+from refinery.ops._review.applying import DROPPED, OP, REASONS
+from refinery.ops._review.rows import read_examples
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
 from refinery.plan.forecast import StepForecast, describe_forecast, forecast_requests
@@ -30,8 +32,6 @@ from refinery.recipe.refine.spec import name_spec, write_refining_spec
 from refinery.recipe.refine.target import choose_target
 from refinery.recipe.sections import JudgeOptions
 from refinery.records import JOINED, PASSED_ON, SOURCE, Example, Outcome
-from refinery.review.applying import DROPPED, OP, REASONS
-from refinery.review.rows import read_examples
 from refinery.spec.spec import Spec, describe_unchecked, unread_steps
 from refinery.store import history
 from refinery.store.outcomes import EARLIER, batches

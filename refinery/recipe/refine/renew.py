@@ -1,6 +1,7 @@
 """`refinery run`: the pipeline, and for a spec that `refine` wrote, its file as well."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 from refinery.pipeline.progress import Progress
@@ -28,14 +29,20 @@ def run(
     second concurrent run on the same store is refused. The subclass NotDelivered says that weights were withheld.
     """
     spec, progress = resolve_spec(spec), progress or Progress()
-    is_refining = not stages or "refine" in stages
-    if not (is_refining and spec._file and read_command(spec._file)[:2] == ["refinery", "refine"]):
+    with renewing(spec, progress.note) if not stages or "refine" in stages else nullcontext():
         return run_stages(spec, stages, progress, on=on, processes=processes)
+
+
+@contextmanager
+def renewing(spec: Spec, log: Callable[[str], None]) -> Iterator[None]:
+    """If `refine` wrote the spec, take up the edits of its file before the block, and write that again after it."""
+    if spec._file is None or read_command(spec._file)[:2] != ["refinery", "refine"]:
+        yield
+        return
     from refinery.recipe.refine.edits import take_up_edits
     from refinery.recipe.refine.refine_file import renew_file
 
-    take_up_edits(spec, progress.note)
-    store = run_stages(spec, stages, progress, on=on, processes=processes)
-    for line in renew_file(spec, store):
-        progress.note(line)
-    return store
+    take_up_edits(spec, log)
+    yield
+    for line in renew_file(spec, Store(spec.store_path)):
+        log(line)

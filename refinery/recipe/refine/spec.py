@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
+from refinery.data.formats.decisions import name_decisions
 from refinery.errors import UserError
 from refinery.lab import PROMPTS
 from refinery.models.local.devices import find_machine, format_bytes, using_device
@@ -64,7 +65,6 @@ from refinery.recipe.spec_file import (
     write_spec,
 )
 from refinery.records import SOURCE, Example
-from refinery.review.decisions import name_decisions
 from refinery.spec.auto.training import round_up
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec

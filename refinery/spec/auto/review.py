@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from itertools import count
 from typing import Any
 
+from refinery.data.formats.decisions import Decision, read_decisions
 from refinery.records import SOURCE, digest
-from refinery.review.decisions import Decision, read_decisions
 from refinery.spec import catalog
 from refinery.spec.sections import StepSpec
 from refinery.spec.spec import Spec, list_steps_behind, order, unread_steps
@@ -22,10 +22,9 @@ def apply_decisions(spec: Spec) -> None:
     _set_review(spec, digest(fields, 12) if decisions else "", decisions)
 
 
-def recall_decisions(spec: Spec, recorded: Any) -> None:
-    """Give the spec the steps that a run had. `recorded`: that run's `auto_values`, by point."""
-    values: dict[str, Any] = next(iter((recorded or {}).values()), {})
-    _set_review(spec, values.get(OP, {}).get("digest", ""), None)
+def recall_decisions(spec: Spec, decided: str) -> None:
+    """Give the spec the steps that a run had. `decided`: the digest of its decisions; "" for none."""
+    _set_review(spec, decided, None)
 
 
 def _set_review(spec: Spec, decided: str, decisions: tuple[Decision, ...] | None) -> None:

@@ -54,6 +54,7 @@ function listing(main, noun, line, choose) {
 
   return {
     fill(answer) {
+      const isNew = found.rows[place]?.id !== at.id;
       found = answer;
       if (found.total && !found.rows.length) return void go({ first: "" }, true); // there are fewer than there were
       const focused = list.contains(document.activeElement);
@@ -62,6 +63,7 @@ function listing(main, noun, line, choose) {
       place = known >= 0 ? known : entering === "end" ? found.rows.length - 1 : 0;
       refill(list, found.rows.map((row) => make("li", {}, make("button", { type: "button" }, ...line(row)))));
       mark(focused || Boolean(entering));
+      if (known >= 0 && isNew) $("[aria-current]", list).scrollIntoView({ block: "nearest" });
       entering = "";
       number.textContent = found.total ? `${count(found.first + 1)}–${count(found.first + found.rows.length)} of ${counted(found.total, noun)}` : `no ${noun} fits`;
       back.disabled = found.first === 0;

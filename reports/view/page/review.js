@@ -34,7 +34,7 @@ async function showReview() {
     return make("li", {}, button);
   }));
   $(".estimate", main).textContent = found.estimate;
-  $(".saved", main).textContent = found.decided ? `${found.decided}. Saved in ${found.file}; the next run applies them.` : `Decisions are saved in ${found.file}.`;
+  $(".saved", main).textContent = found.decided ? `${found.decided}. The next run applies them, from ${found.file}` : `Decisions are saved in ${found.file}`;
   $("[type=search]", main).hidden = at.kind === "sample";
   refill($(".within", main), [at.within && at.kind !== "sample" && make("button", { type: "button", "aria-pressed": true, onclick: () => go({ within: "", first: "" }) }, "As filtered in Rows ×")]);
   refill($(".every", main), at.kind === "sample" ? ["Decide on each row in turn; the estimate counts all that you change as wrong."] : !found.total ? [] : [

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from difflib import SequenceMatcher
 
-from refinery.review.decisions import Decision
-from refinery.review.rows import ReviewRow
+from refinery.data.formats.decisions import Decision
+from refinery.ops._review.rows import ReviewRow
 
 ALIKE = 0.9
 """A text that is this like another is taken for it with a typo mended."""

@@ -3,10 +3,11 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from refinery.records import UNFINISHED, Example, Outcome
-from refinery.review.decisions import Decision
-from refinery.review.matching import Match, match_decisions
-from refinery.review.rows import list_rows
+from refinery.data.formats.decisions import Decision
+from refinery.data.turns import walk_texts
+from refinery.ops._review.matching import Match, match_decisions
+from refinery.ops._review.rows import list_rows
+from refinery.records import UNFINISHED, WITHHELD, Example, Outcome
 from refinery.store import history
 from refinery.store.store import Store
 
@@ -52,8 +53,8 @@ def _apply_decision(match: Match) -> Outcome | None:
     for each in decision.turns:
         prompt[each.turn]["content"] = each.text
     example = replace(_with_text(row.example, decision.text or ""), prompt=prompt)
-    if decision.decision == "edit":  # a teacher or a reward reads the reference, which may be what was wrong
-        example = replace(example, answer=example.response)
+    if decision.decision == "edit":
+        example = _as_edited(example, [each.reference for each in decision.turns])
     reason = EDITED if decision.decision == "edit" else ACCEPTED
     return Outcome(example.id, "created" if row.is_left_out else "changed", reason, example, scores)
 
@@ -63,6 +64,15 @@ def _with_text(example: Example, text: str) -> Example:
     if text != example.response and meta.get(UNFINISHED):
         meta = meta | {UNFINISHED: False}
     return replace(example, response=text, candidates=(), fell_back=False, meta=meta)
+
+
+def _as_edited(example: Example, old_turns: Sequence[str] = ()) -> Example:
+    """The text becomes the reference too: a teacher or a reward reads that, and it may be what was wrong. Exports
+    leave out the columns that hold the old texts."""
+    old = [text for text in (*old_turns, example.answer) if text.strip() and text != example.response]
+    stale = {name for name, value in example.meta.items() for text in walk_texts(value) if text in old}
+    withheld = sorted({*stale, *(example.meta.get(WITHHELD) or ())})
+    return replace(example, answer=example.response, meta=example.meta | ({WITHHELD: withheld} if withheld else {}))
 
 
 def _pass_on_to_copies(store: Store, fingerprint: str, matches: Mapping[str, Match]) -> dict[str, Outcome]:
@@ -95,7 +105,7 @@ def _pass_on_to_copies(store: Store, fingerprint: str, matches: Mapping[str, Mat
         elif decision.decision == "accept" and decision.text != match.row.example.response:
             decided[row.id] = Outcome(row.id, "changed", ACCEPTED, _with_text(row, decision.text or ""), scores)
         elif decision.decision == "edit" and decision.text:
-            edited = replace(_with_text(row, decision.text), answer=decision.text)
+            edited = _as_edited(_with_text(row, decision.text))
             decided[row.id] = Outcome(row.id, "changed", EDITED, edited, scores)
     return decided
 
@@ -113,3 +123,22 @@ def overrule(outcomes: Iterable[Outcome], decided: Mapping[str, Outcome], *, add
             yield replace(new, example=replace(new.example, meta=outcome.example.meta | new.example.meta))
     if adds:
         yield from (each for each in decided.values() if each.action == "created")
+
+
+def read_decided(store: Store, fingerprint: str) -> dict[str, Outcome]:
+    """Return the result of `decide_rows` as a step `review` has stored it."""
+    return {each.example_id: each for _, each in store.stream(fingerprint) if each.reason in REASONS}
+
+
+def correct_items(items: Iterable[Example], decided: Mapping[str, Outcome]) -> Iterator[Example]:
+    """A test that asks trained rows again, or their held-out wordings, must not expect what a person has corrected."""
+    for item in items:
+        outcome = next((decided[each] for each in (item.id, *item.parents) if each in decided), None)
+        if outcome is None:
+            yield item
+        elif outcome.example and outcome.reason == EDITED:
+            text = outcome.example.answer
+            prompt = outcome.example.prompt if outcome.example_id == item.id else item.prompt
+            yield replace(item, prompt=prompt, answer=text, response=text)
+        elif outcome.example:
+            yield item

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable, Sequence
 
+from refinery.data.formats.decisions import Decision
+from refinery.ops._review.matching import match_decisions
+from refinery.ops._review.rows import ReviewRow
 from refinery.records import digest
-from refinery.review.decisions import Decision
-from refinery.review.matching import match_decisions
-from refinery.review.rows import ReviewRow
 
 
 def order_sample(rows: Iterable[ReviewRow]) -> list[ReviewRow]:

@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from refinery.data.formats.decisions import Decision, Kind, TurnText
 from refinery.records import SOURCE, TURN, Example, Message, find_question
-from refinery.review.decisions import Decision, Kind, TurnText
 from refinery.spec import catalog
 from refinery.store import history
 from refinery.store.outcomes import batches, outcome

@@ -13,9 +13,9 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
 
 from refinery.errors import UserError
+from refinery.records import DECISIONS_SUFFIX
 
 Kind = Literal["accept", "keep", "edit", "drop"]
-SUFFIX = ".decisions.jsonl"
 
 
 class TurnText(BaseModel):
@@ -64,7 +64,7 @@ class Decision(BaseModel):
 
 
 def name_decisions(spec_file: Path) -> Path:
-    return spec_file.with_suffix(SUFFIX)
+    return spec_file.with_suffix(DECISIONS_SUFFIX)
 
 
 def read_decisions(path: Path) -> tuple[Decision, ...]:
