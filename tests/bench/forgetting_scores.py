@@ -22,6 +22,7 @@ NAMES = {
     "anchored_raw": "the recipe without rewrites",
     "no_dialogues": "the recipe without dialogues",
     "repair": "plain SFT, then repair",
+    "sft_own": "SFT on own solutions",
     "sft_refined": "SFT on refined rows",
     "sft_rewritten": "prompted rewrite",
     "sft_fused": "RAFT's fusion",

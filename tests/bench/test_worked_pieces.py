@@ -20,6 +20,7 @@ def test_pieces_give_the_table_and_answers_that_can_be_marked_again(tmp_path, mo
     monkeypatch.setattr(worked, "draw_rows", lambda: (rows[:40], rows[40:60]))
     monkeypatch.setattr(worked, "MODEL", "lab")
     monkeypatch.setattr(worked, "OVERRIDES", [*quick, "evaluate.limit=20"])
+    monkeypatch.setattr(worked, "WITH_GUIDED", [])
     monkeypatch.setattr(worked, "RESULTS", tmp_path / "results")
     for piece in worked.PIECES:
         worked.run_piece(piece)

@@ -1,7 +1,7 @@
 """Whether Granite-350M learns more from its own checked solutions than from GSM8K's.
 
     python -m tests.bench.worked               # the pieces that have no result yet
-    python -m tests.bench.worked refine        # then, in any order: base, sft, sft_refined, anchored
+    python -m tests.bench.worked refine        # then, in any order: base, sft, sft_own, sft_refined, anchored
     python -m tests.bench.worked table         # prints it, and fills it into docs/worked.md
     python -m tests.bench.worked rescore       # the stored answers under today's rule, without a model
 
@@ -26,6 +26,9 @@ The design, fixed before any test item was read:
                 references, so the refined arms learn more tokens. They may also take more steps, up to two epochs:
                 their end is read on training rows, and that of sft on validation rows. That limit was set once base
                 and sft had been tested, and before either refined arm was.
+
+sft_own was added later, and its design fixed before it ran: sft_refined without guided solutions, as a local model gets
+it by default. It refines its own rows and learns in float32, which takes a core without bfloat16 about four hours.
 """
 
 import argparse
@@ -55,11 +58,20 @@ RESULTS = Path(__file__).parent / "results" / "worked"
 PAGE = Path(__file__).parents[2] / "docs" / "worked.md"
 MARKED = re.compile(r"(?<=<!-- worked -->\n).*?(?=<!-- end -->)", re.DOTALL)
 MODEL, RULE = GRANITE, "number"
-OVERRIDES = [*BFLOAT16, "evaluate.skill_items=all", "evaluate.max_tokens=512", "graph.rewritten.unchecked=pass"]
+OVERRIDES = ["evaluate.skill_items=all", "evaluate.max_tokens=512"]
+WITH_GUIDED = [*BFLOAT16, "graph.rewritten.unchecked=pass"]
 SEEN_ROWS, ROWS, TEST_ITEMS = 4000, 556, 600
-ARMS = (BASE, "sft", "sft_refined", "anchored")
+ARMS = (BASE, "sft", "sft_own", "sft_refined", "anchored")
 PIECES = ("refine", *ARMS)
-CONTRASTS = (("sft_refined", "sft"), ("sft", BASE), ("sft_refined", BASE), ("anchored", BASE), ("anchored", "sft"))
+CONTRASTS = (
+    ("sft_refined", "sft"),
+    ("sft_own", "sft"),
+    ("sft", BASE),
+    ("sft_own", BASE),
+    ("sft_refined", BASE),
+    ("anchored", BASE),
+    ("anchored", "sft"),
+)
 
 
 def draw_rows():
@@ -74,18 +86,19 @@ def load_arm(arm):
     folder.mkdir(parents=True, exist_ok=True)
     for name, rows in zip(("train", "test"), draw_rows(), strict=True):
         (folder / f"{name}.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows), "utf-8")
-    written = refinery.init(folder / "train.jsonl", MODEL, to=folder, overrides=OVERRIDES)
+    settings = OVERRIDES if arm == "sft_own" else [*OVERRIDES, *WITH_GUIDED]
+    written = refinery.init(folder / "train.jsonl", MODEL, to=folder, overrides=settings)
     refined = {"method": "sft", "data": written.train.methods["anchored"].data}
-    method = refined if arm == "sft_refined" else read_method(written, arm)
+    method = refined if arm in ("sft_own", "sft_refined") else read_method(written, arm)
     changes = prune_graph(written, method) | {"train.methods": {arm: method}, "train.select.among": [arm]}
     changes |= {"name": f"worked-{arm}", "store": str(STORE)}
     assert {written.train.select.check, written.evaluate.own["test"].check} == {RULE}
     overrides = [f"{key}={format_value(value)}" for key, value in changes.items()]
-    return refinery.load_spec(written._file, [*OVERRIDES, *overrides])
+    return refinery.load_spec(written._file, [*settings, *overrides])
 
 
-def refine_rows():
-    spec = load_arm("sft_refined")
+def refine_rows(arm="sft_refined"):
+    spec = load_arm(arm)
     store = refinery.run(spec, ["refine"])
     steps = history.latest(store, spec.graph)
     (fate,) = fates(store, spec, steps)
@@ -102,6 +115,8 @@ def run_arm(arm):
         (choice,) = store.choices(spec.point.id)
         checkpoint = store.checkpoint(choice["checkpoint"])
         described = describe_training(checkpoint["manifest"]) | {"validation": choice["validation"]}
+    if arm == "sft_own":
+        described["refined"] = refine_rows(arm)
     scores = score_checkpoint(spec, store, checkpoint, None)
     samples = [each for each in store.samples(checkpoint["fingerprint"], "test") if each.metric == "acc"]
     cut_off = [each.value for each in store.scores(checkpoint["fingerprint"], f"{PREFIX}/test") if each.metric == "cut"]
@@ -148,7 +163,8 @@ def format_estimate(estimate, sign=""):
 
 
 def format_tables():
-    runs = [load_result(arm) | {"method": arm, "seed": 0} for arm in ARMS]
+    runs = [load_result(arm) | {"method": arm, "seed": 0} for arm in ARMS if path_of(arm).exists()]
+    measured = [run["method"] for run in runs]
     assert len({run["rule_version"] for run in runs}) == 1, "the arms were marked by different rules: rescore"
     panels = to_panels(runs)
     sides = select_panels(panels, "domain"), select_panels(panels, "general", "other")
@@ -156,11 +172,12 @@ def format_tables():
         f"{name} (n {sum(len(each.items) for each in side):,})"
         for name, side in zip(("test", "skills"), sides, strict=True)
     ]
-    arms = [[NAMES[arm], *(format_estimate(estimate_score(side, arm)) for side in sides)] for arm in ARMS]
+    arms = [[NAMES[arm], *(format_estimate(estimate_score(side, arm)) for side in sides)] for arm in measured]
     for line, run in zip(arms, runs, strict=True):
         line += [f"{run['learning_rate']:.1e}", str(run["steps"])] if "steps" in run else ["", ""]
         line += [f"{run['cut_off']:.0%}"]
-    changes = {pair: [estimate_change(side, *pair) for side in sides] for pair in CONTRASTS}
+    pairs = [pair for pair in CONTRASTS if set(pair) <= set(measured)]
+    changes = {pair: [estimate_change(side, *pair) for side in sides] for pair in pairs}
     contrasts = [
         [f"{NAMES[arm]} minus {NAMES[other]}", *(format_estimate(each, "+") for each in estimates)]
         for (arm, other), estimates in changes.items()
@@ -172,7 +189,7 @@ def format_tables():
 
 
 def fill_table(page):
-    return page if list_missing() else MARKED.sub(lambda _: f"\n{format_tables()}\n\n", page, count=1)
+    return MARKED.sub(lambda _: f"\n{format_tables()}\n\n", page, count=1)
 
 
 def main():
@@ -184,7 +201,7 @@ def main():
     elif what == "rescore":
         for arm in set(ARMS) - set(list_missing()):
             save_result(arm, mark_answers(load_result(arm)))
-    elif what == "table" and not list_missing():
+    elif what == "table":
         PAGE.write_text(fill_table(PAGE.read_text("utf-8")), "utf-8")
         return print(format_tables())
     print(f"missing: {' '.join(list_missing()) or 'nothing'}")

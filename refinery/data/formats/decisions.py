@@ -103,7 +103,7 @@ def _describe_mistake(error: ValidationError) -> str:
     key = ".".join(map(str, first["loc"]))
     if first["type"] == "extra_forbidden":
         return f'a decision has no key "{key}"'
-    message = first["msg"].removeprefix("Value error, ")
+    message = first["msg"].removeprefix("Value error, ").replace("line 1 column", "column")
     return f'"{key}": {message}' if key else message
 
 
