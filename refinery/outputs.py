@@ -116,3 +116,9 @@ def _find_record(path: Path) -> Path:
 def _read_digests(path: Path) -> list[str]:
     record = _find_record(path)
     return record.read_text("ascii", "replace").split() if record.is_file() else []
+
+
+def cache_folder() -> Path:
+    """The user's folder for what Refinery can make again."""
+    base = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
+    return Path(base) / "refinery"

@@ -28,7 +28,7 @@ EXTRAS = {
     **dict.fromkeys(("math_verify", "regex"), "checks"),
     **dict.fromkeys(("datasets", "huggingface_hub", "pandas"), "hub"),
     **dict.fromkeys(("mcp", "anyio"), "mcp"),
-    **dict.fromkeys(("mammoth", "pdfplumber", "pdfminer"), "documents"),
+    **dict.fromkeys(("xberg", "pdf_oxide"), "documents"),
     "gguf": "gguf",
     "openai": "batch",
     **dict.fromkeys(("ray", "pyarrow"), "ray"),

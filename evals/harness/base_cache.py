@@ -10,7 +10,7 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from refinery.models.files.digests import cache_folder
+from refinery.outputs import cache_folder
 
 
 def restore_answers(saved: Path) -> None:

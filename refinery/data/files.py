@@ -35,6 +35,7 @@ LINE_END = r"(?>\r\n|\r|\n)"
 PEEK = 100
 """Rows sampled to find the columns of a file that does not declare them."""
 SPLIT = re.compile(r"(?:^|[^a-z])(train|test|valid|validation|dev|eval)(?:[^a-z]|$)")
+_BUILT = re.compile(r"(^|/)([._]|node_modules/)")
 OTHERS = {
     b"ARROW1": "an Arrow file: name the folder that save_to_disk wrote",
     b"SQLite format 3": "an SQLite database: save its table as CSV",
@@ -110,7 +111,7 @@ def files_of(path: Path, layout: Layout = "auto") -> tuple[list[Path], str]:
     if not path.is_dir():
         return sorted(filter(_is_data, Path(path.anchor).glob(str(path.relative_to(path.anchor)))), key=_order), ""
     found = {file: str(file.relative_to(path)) for file in sorted(path.rglob("*"), key=_order) if _is_data(file)}
-    found = {file: name for file, name in found.items() if names_rows(name) and not re.search(r"(^|/)[._]", name)}
+    found = {file: name for file, name in found.items() if names_rows(name) and not _BUILT.search(name)}
     splits = {file: match[1] for file, name in found.items() if (match := SPLIT.search(name.lower()))}
     train = [file for file, split in splits.items() if split == "train"]
     left = [name for file, name in found.items() if file not in train]
@@ -124,16 +125,23 @@ def _is_data(file: Path) -> bool:
 
 
 def _list_documents(path: Path) -> tuple[list[Path], str]:
-    """Of a folder, without what tools have put there: hidden files, _build, node_modules and our own runs."""
+    """Of a folder, without what tools have put there (hidden files, _build, node_modules, our own runs) and without
+    links to other folders. The note names what may hold documents all the same."""
     found = [] if path.is_dir() else files_of(path)[0]
-    for folder, folders, names in os.walk(path):
-        built = [name for name in folders if name[0] in "._" or name == "node_modules"]
+    skipped: list[str] = []
+    on_error = (lambda error: skipped.append(error.filename)) if path.is_dir() else None
+    for folder, folders, names in os.walk(path, onerror=on_error):
         ours = [name for name in folders if name == "runs" and any(Path(folder, name).glob("*/*.duckdb"))]
-        folders[:] = set(folders) - {*built, *ours}
+        visible = [name for name in sorted(folders) if name[0] != "." and name not in ours]
+        folders[:] = [name for name in visible if not (_BUILT.search(f"{name}/") or Path(folder, name).is_symlink())]
+        skipped += [str(Path(folder, name)) for name in visible if name not in folders]
         found += [file for name in names if name[0] != "." and (file := Path(folder, name)).is_file()]
-    others = [str(file) for file in sorted(found, key=_order) if not documents.is_document(file)]
-    note = f"Left out, since they are no documents: {list_some(others, 5)}." * bool(others)
-    return sorted(filter(documents.is_document, found), key=_order), note
+    others = [documents.spell_name(file) for file in sorted(found, key=_order) if not documents.is_document(file)]
+    notes = [f"Left out, since they are no documents: {list_some(others, 5)}."] if others else []
+    if skipped:
+        named = list_some([documents.spell_name(each) for each in skipped], 5)
+        notes.append(f"Folders that are linked, locked or made by tools are read only if you name them: {named}.")
+    return sorted(filter(documents.is_document, found), key=_order), " ".join(notes)
 
 
 def _lacks_documents(path: Path, spec: Path | None = None) -> str | None:

@@ -21,6 +21,8 @@ UNPACKED_BYTES, UNPACKED_RATIO = 512_000_000, 250
 """A compressed file is refused if it exceeds both. Text shrinks to a third or a tenth."""
 PROSE_FILE_BYTES, PROSE_BYTES = 200_000_000, 32_000_000
 """Of a document that is cut into passages: its file, and its text and markup when unpacked, without pictures."""
+PROSE_SECONDS = 300
+"""For converting one PDF or office file. A page takes some hundredths of a second."""
 CELLS = 20_000_000
 """From A1 to a sheet's last used row and column: the workbook reader allocates them all."""
 CHUNK = 1 << 20

@@ -229,7 +229,7 @@ def reading_key(source: SourceSpec) -> str | None:
     found = [file_digest(file) for each in read for file in each]
     found += [file.name for file in train_files(source)[0]] if _held_out_files(source) else []
     if source.layout == "passages":  # a file's name is a column
-        found += [str(documents.VERSION), *(str(file) for each in read for file in each)]
+        found += [str(documents.VERSION), *(documents.spell_name(file) for each in read for file in each)]
     return digest({"version": VERSION, "files": found, "settings": source.model_dump(mode="json")})
 
 

@@ -85,14 +85,6 @@ def split_cells(row: str) -> list[str]:
     return re.split(r"(?<!\\)\|", row)
 
 
-def render_html(text: str, *, is_plain: bool = False) -> str:
-    """Render a document. In plain text, neither a tag nor an indent means anything."""
-    from markdown_it import MarkdownIt
-
-    parser = MarkdownIt("commonmark", {"html": not is_plain}).enable("table")
-    return parser.disable(["code", "emphasis"] if is_plain else []).render(text)
-
-
 def find_list_marks(text: str, styles: Collection[ListStyle] = UNLETTERED) -> list[ListMark]:
     """Return the marks that open a line, outside fences and rules such as "* * *"."""
     marks = []

@@ -207,14 +207,14 @@ def test_a_file_that_cannot_be_read_is_named_with_its_cause_and_the_others_go_on
     write_pdf(folder / "packed.pdf", [("p", LONG * 900)])
     with zipfile.ZipFile(folder / "packed.docx", "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("word/document.xml", " " * 60_000)
-    contents = {"torn.pdf": b"%PDF-1.4 x", "torn.docx": b"PK", "locked.docx": b"\xd0\xcf\x11\xe0", "talk.pptx": b"x"}
+    contents = {"torn.pdf": b"%PDF-1.4 x", "torn.docx": b"PK", "locked.docx": b"\xd0\xcf\x11\xe0", "talk.ppt": b"x"}
     contents |= {"empty.md": b"# Title", "large.txt": b"x " * 30_000, "huge.pdf": b"x" * 200_001, "logo.png": b""}
     for name, content in (contents | {"~$good.docx": b"", ".hidden.md": b"Hidden.", "bin.txt": b"ab\0c"}).items():
         (folder / name).write_bytes(content)
     monkeypatch.setattr(limits, "PROSE_BYTES", 50_000)
     monkeypatch.setattr(limits, "PROSE_FILE_BYTES", 200_000)
     rows = survey_rows("shelf", RowOptions())
-    causes = {"scan.pdf": "OCR", "half.pdf": "pages (2)", "empty.md": "only headings", "talk.pptx": "save it as"}
+    causes = {"scan.pdf": "OCR", "half.pdf": "pages (2)", "empty.md": "only headings", "talk.ppt": "save it as"}
     causes |= dict.fromkeys(("locked.pdf", "locked.docx"), "encrypted") | {"huge.pdf": "limit of 0.2 MB"}
     causes |= dict.fromkeys(("torn.pdf", "torn.docx"), "broken") | {"bin.txt": "not text", "logo.png": "no documents"}
     causes |= dict.fromkeys(("packed.pdf", "packed.docx", "large.txt"), "limit of 0.05 MB")

@@ -7,15 +7,11 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from refinery.outputs import cache_folder
 from refinery.records import file_digest
 
 SMALL = 1 << 20
 """Bytes up to which a file is simply hashed again."""
-
-
-def cache_folder() -> Path:
-    base = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
-    return Path(base) / "refinery"
 
 
 def file_digests(files: Iterable[Path]) -> dict[str, str]:

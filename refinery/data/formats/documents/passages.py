@@ -1,6 +1,7 @@
 """Cut a document's blocks into passages. None spans two sections, so an edit changes only its own section's."""
 
 import math
+import re
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
@@ -11,7 +12,9 @@ from refinery.text.words import estimate_words
 HEADING_WORDS = 8
 """Of a line that is taken for a heading in a document without any."""
 WHOLE_WORDS = 200
-"""A paragraph up to this length is never cut."""
+"""A paragraph, a table or a list up to this length is not cut for its words."""
+TABLE_ROWS = 10
+"""In a passage, since a writer is asked for at most ten direct questions on it."""
 
 
 class Unreadable(Exception):
@@ -19,8 +22,8 @@ class Unreadable(Exception):
 
 
 class Block(NamedTuple):
-    kind: Literal["title", "heading", "paragraph", "whole", "unread"]
-    """title: that of the file's properties. whole: a table, a list or code. unread: why a part of it is missing."""
+    kind: Literal["title", "heading", "paragraph", "table", "list", "code", "unread"]
+    """title: that of the file's properties. unread: why a part of it is missing."""
     text: str
     level: int = 0
     """Of a heading."""
@@ -69,21 +72,49 @@ def _find_headings(blocks: list[Block]) -> list[Block]:
 
 
 def _list_units(section: Sequence[Block], max_words: int) -> list[str]:
-    """Return the texts between which a passage may end. A line that ends in a colon stays with what it announces."""
+    """Return the texts between which a passage may end. A line that ends in a colon stays with what it announces,
+    and with each part of a table or a list."""
     units: list[str] = []
     for block in section:
-        pieces = [block.text]
-        if block.kind == "paragraph" and estimate_words(block.text) > (most := max(max_words, WHOLE_WORDS)):
-            pieces = ["".join(sentences).strip() for sentences in _pack(cut_sentences(block.text), most)]
-        if units and units[-1].endswith((":", "：")) and (block.kind == "whole" or "\n\n" not in units[-1]):
-            pieces[0] = f"{units.pop()}\n\n{pieces[0]}"
+        pieces = _cut_block(block, max(max_words, WHOLE_WORDS))
+        if units and units[-1].endswith((":", "：")) and (block.kind != "paragraph" or "\n\n" not in units[-1]):
+            lead = units.pop()
+            again = "" if block.kind == "paragraph" else lead.rpartition("\n\n")[2] + "\n\n"
+            pieces = [f"{lead}\n\n{pieces[0]}", *(again + piece for piece in pieces[1:])]
         units += pieces
     return units
 
 
+def _cut_block(block: Block, max_words: int) -> list[str]:
+    if block.kind == "table":
+        names, rule, *rows = block.text.split("\n")
+        return ["\n".join([names, rule, *part]) for part in _pack(rows, max_words)]
+    if block.kind == "code" or estimate_words(block.text) <= max_words:
+        return [block.text]
+    if block.kind == "list":
+        return ["\n".join(items) for items in _pack(re.split(r"\n(?! )", block.text), max_words)]
+    sentences = [part for each in cut_sentences(block.text) for part in _cut_endless(each, max_words)]
+    return ["".join(each).strip() for each in _pack(sentences, max_words)]
+
+
+def _cut_endless(sentence: str, max_words: int) -> list[str]:
+    """A transcript may have no full stop. It is cut at spaces, if it has any."""
+    size = estimate_words(sentence)
+    if size <= max_words:
+        return [sentence]
+    width = math.ceil(len(sentence) / size * max_words / 10)
+    return re.findall(rf"(?s).{{1,{width}}}(?:\s|\Z)|.{{1,{width}}}[^\s]{{0,40}}\s?", sentence)
+
+
+def _measure(text: str, max_words: int) -> float:
+    """In words. A table's row counts as at least its share of a passage."""
+    rows = len(re.findall(r"^\| ", text, re.MULTILINE)) - 2 * text.count("\n| --- ")
+    return max(estimate_words(text), rows * max_words / TABLE_ROWS)
+
+
 def _pack(texts: Sequence[str], max_words: int) -> Iterator[list[str]]:
     """Yield runs of about equal length, so that no last sentence is left without its context."""
-    sizes = [estimate_words(text) for text in texts]
+    sizes = [_measure(text, max_words) for text in texts]
     even = sum(sizes) / max(1, math.ceil(sum(sizes) / max_words))
     run, filled = list[str](), 0.0
     for text, size in zip(texts, sizes, strict=True):

@@ -1,174 +1,75 @@
 """A PDF has letters and their places, but no structure. That is told from sizes, fonts, gaps and ruled lines.
 
-Text is read in the order in which it is drawn, which is column by column in what word processors and TeX write.
+The Markdown of xberg, pdf_oxide and anydoc is not used. On ordinary manuals, each joins words, parts a table's columns
+or refuses pages that have text, and no check of a pair against its passage could see that.
 """
 
-import logging
+import json
+import math
+import os
 import re
-import unicodedata
-import zlib
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from html import escape
 from itertools import groupby, pairwise
 from pathlib import Path
 from typing import Any
 
 from refinery.data import limits
-from refinery.data.formats.documents.markup import MONOSPACED, UNREAD
+from refinery.data.formats.documents.blocks import note_unread
 from refinery.data.formats.documents.passages import Unreadable, check_unpacked
+from refinery.data.formats.documents.pdf_lines import STAMPED_LINES, Line, join_lines, read_lines
 from refinery.errors import list_some
 from refinery.text.markdown import find_list_marks
 from refinery.text.sentences import is_finished
-from refinery.text.words import is_unspaced
 from refinery.versions import needed_by
 
-MARGIN = 0.1
-"""Of a page's height, at its top and bottom: where running heads and page numbers stand."""
 COLUMN = 200
 """Lines that begin within such a band of points are taken to share a right edge."""
-CELL_GAP, PARAGRAPH_GAP = 0.9, 0.2
-"""In font sizes: between two cells of a line, and between two paragraphs beyond the usual leading."""
+PARAGRAPH_GAP = 0.2
+"""In font sizes, beyond the usual leading."""
 HEADING_WORDS = 20
-STAMPED_LINES = 2
-"""A scanner may put as many on a page."""
 OCR = "run text recognition (OCR) on it first"
-_BULLET = re.compile(r"^(?:[●○◦▪■□➢✓\x7f\ue000-\uf8ff]|\(cid:\d+\)(?= ))\s*")
-"""Symbol fonts draw their bullets at private code points."""
 _PAGE_NUMBER = re.compile(r"\W*(?:page )?\d+(?:\W+(?:of )?\d+)?\W*", re.IGNORECASE)
-_WORDS: dict[str, Any] = {"use_text_flow": True, "x_tolerance_ratio": 0.15, "return_chars": True}
-
-
-@dataclass(frozen=True)
-class Line:
-    """Or a ruled table. Places are in points from the top left."""
-
-    cells: tuple[str, ...]
-    """Its text, cut at wide gaps."""
-    page: int
-    left: float
-    right: float
-    top: float
-    size: float = 0
-    is_bold: bool = False
-    is_code: bool = False
-    is_marginal: bool = False
-    first_word: float = 0
-    """Its width."""
-    rows: tuple[tuple[str, ...], ...] = ()
-
-    @property
-    def text(self) -> str:
-        return " ".join(self.cells)
 
 
 def convert_pdf(path: Path) -> str:
+    os.environ["PDF_OXIDE_MAX_DECOMPRESS_MB"] = str(math.ceil(limits.PROSE_BYTES / 1e6))
     with needed_by("a PDF"):
-        import pdfplumber
-        from pdfminer.pdfdocument import PDFEncryptionError
-        from pdfplumber.utils.exceptions import PdfminerException
-    logging.getLogger("pdfminer").setLevel(logging.ERROR)  # it warns of each odd font
-    lines, scanned = list[Line](), list[str]()
-    try:
-        with pdfplumber.open(path) as document:
-            _check_streams(document.doc)
-            for page in document.pages:
-                on_page, pictured = _read_lines(page), sum(each["width"] * each["height"] for each in page.images)
-                is_scanned = len(on_page) <= STAMPED_LINES and pictured > page.width * page.height / 2
-                scanned += [str(page.page_number)] * is_scanned
-                lines += [] if is_scanned else on_page
-                page.close()
-            pages = len(document.pages)
-    except PdfminerException as error:
-        if isinstance(error.args[0], PDFEncryptionError):
-            raise Unreadable("it is encrypted; save it without a password") from None
-        raise
-    if not lines:
-        raise Unreadable(f"it has no text, as in a scan; {OCR}")
-    if sum("(cid:" in line.text for line in lines) > len(lines) / 2:
-        raise Unreadable(f"its fonts do not say which letters they draw; {OCR}")
-    unread = f"<meta name='{UNREAD}' content='its scanned pages ({list_some(scanned)}) have no text; {OCR}'>"
-    return unread * bool(scanned) + "".join(_format_blocks(_drop_running_heads(lines, pages)))
-
-
-def _check_streams(document: Any) -> None:
-    """pdfminer unpacks a stream whole, whatever its size. It leaves pictures packed."""
-    from pdfminer import pdftypes
-    from pdfminer.ascii85 import ascii85decode
-
-    size = 0
-    for number in {each for xref in document.xrefs for each in xref.get_objids() if xref.get_pos(each)[0] is None}:
-        with suppress(pdftypes.PDFException, zlib.error, ValueError):  # reading the pages tells whether that matters
-            stream = document.getobj(number)
-            if isinstance(stream, pdftypes.PDFStream) and stream.rawdata and "Width" not in stream:
-                data = stream.rawdata
-                if stream.decipher:
-                    data = stream.decipher(number, stream.genno or 0, data, stream.attrs)
-                for name, _ in stream.get_filters():
-                    if name in pdftypes.LITERALS_ASCII85_DECODE:
-                        data = ascii85decode(data)
-                    elif name in pdftypes.LITERALS_FLATE_DECODE:
-                        data = zlib.decompressobj().decompress(data, limits.PROSE_BYTES + 1)
-                    check_unpacked(size + len(data))
-                size += len(data)
-
-
-# ---- lines
-
-
-def _read_lines(page: Any) -> list[Line]:
-    tables = [table for table in page.find_tables() if len(table.rows) > 1 and len(table.columns) > 1]
-    dots = [each for each in page.curves if each["width"] < 7 and abs(each["width"] - each["height"]) < 1]
-    runs: list[list[dict[str, Any]]] = []
-    for word in page.extract_words(**_WORDS):
-        last = runs[-1][-1] if runs else None
-        if last and abs(word["bottom"] - last["bottom"]) < 0.6 * last["height"] and word["x0"] > last["x0"]:
-            runs[-1].append(word)
-        elif word["upright"]:
-            runs.append([word])
-    lines, seen = [], set[int]()
-    for run in runs:
-        left, middle = run[0]["x0"] + 1, (run[0]["top"] + run[0]["bottom"]) / 2
-        boxes = enumerate(table.bbox for table in tables)
-        index = next((i for i, (x0, top, x1, bottom) in boxes if x0 <= left <= x1 and top <= middle <= bottom), None)
-        if index is None:
-            is_item = any(0 < left - dot["x1"] < 20 and abs(dot["top"] - middle) < 5 for dot in dots)  # as browsers do
-            lines.append(_join_words(run, page, "• " * is_item))
-        elif index not in seen:
-            seen.add(index)
-            texts = tables[index].extract(x_tolerance_ratio=_WORDS["x_tolerance_ratio"])
-            rows = tuple(tuple(_join_lines((cell or "").split("\n")) for cell in row) for row in texts)
-            lines.append(Line((), page.page_number, left, left, middle, rows=rows))
-    return lines
-
-
-def _join_words(run: Sequence[dict[str, Any]], page: Any, mark: str) -> Line:
-    letters = [letter for word in run for letter in word["chars"]]
-    size = Counter(round(letter["size"], 1) for letter in letters).most_common(1)[0][0] or 1
-    is_code = all(MONOSPACED.search(letter["fontname"]) for letter in letters)
-    cells = [mark + _BULLET.sub("• ", run[0]["text"] + " ").strip()]
-    gaps = [word["x0"] - before["x1"] for before, word in pairwise(run)]
-    is_justified = len(gaps) > 1 and max(gaps) - min(gaps) < 0.1
-    for (before, word), gap in zip(pairwise(run), gaps, strict=True):
-        is_mark = len(cells) == 1 and before is run[0] and bool(find_list_marks(f"{cells[0]} x"))
-        if gap > CELL_GAP * size and not (is_code or is_mark or is_justified):
-            cells.append(word["text"])
+        import pdf_oxide
+    pdf_oxide.set_preserve_unmapped_glyphs(True)  # as U+FFFD; else they would be left out in silence
+    document: Any = pdf_oxide.PdfDocument.from_bytes(path.read_bytes())
+    if document.is_encrypted() and not document.authenticate(""):
+        raise Unreadable("it is encrypted; save it without a password")
+    lines, size = list[Line](), 0
+    unread: defaultdict[str, list[str]] = defaultdict(list)
+    for page in range(document.page_count):
+        on_page = read_lines(document, page)
+        check_unpacked(size := size + sum(len(line.text) for line in on_page))
+        if cause := _find_loss(document, page, on_page):
+            unread[cause].append(str(page + 1))
         else:
-            cells[-1] += " " * (max(1, round(gap / (0.6 * size))) if is_code else 1) + word["text"]
-    return Line(
-        tuple(unicodedata.normalize("NFC", cell).replace("\xad", "-") for cell in cells),  # what is drawn is visible
-        page.page_number,
-        run[0]["x0"],
-        run[-1]["x1"],
-        run[0]["bottom"],
-        size,
-        is_bold=all(re.search("bold|black|cmbx", letter["fontname"], re.IGNORECASE) for letter in letters),
-        is_code=is_code,
-        is_marginal=not MARGIN < (run[0]["top"] + run[0]["bottom"]) / 2 / page.height < 1 - MARGIN,
-        first_word=run[0]["width"],
-    )
+            lines += on_page
+    causes = [cause.format(list_some(pages)) for cause, pages in unread.items()]
+    if not lines:
+        raise Unreadable(causes[0] if causes else f"it has no text, as in a scan; {OCR}")
+    blocks = _format_blocks(_drop_running_heads(lines, int(document.page_count)))
+    return "".join([*map(note_unread, causes), *blocks])
+
+
+def _find_loss(document: Any, page: int, lines: Sequence[Line]) -> str | None:
+    """Return why the page cannot be read, with a place for the numbers of all such pages."""
+    if sum("\ufffd" in line.text for line in lines) > len(lines) / 2:
+        return "on pages ({}) its fonts do not say which letters they draw; " + OCR
+    if len(lines) <= STAMPED_LINES and json.loads(document.classify_page(page))["signals"]["image_area_ratio"] > 0.5:
+        return "its scanned pages ({}) have no text; " + OCR
+    faults = {each["category"] for each in document.structured_warnings() if each["page"] == page}
+    if "operator_cap_exceeded" in faults or (faults and not lines):
+        return (
+            f"its pages ({{}}) are broken, or unpack to more than the limit of {limits.megabytes(limits.PROSE_BYTES)}"
+        )
+    return None
 
 
 def _drop_running_heads(lines: list[Line], pages: int) -> list[Line]:
@@ -178,10 +79,12 @@ def _drop_running_heads(lines: list[Line], pages: int) -> list[Line]:
         return re.sub(r"\d+", "0", line.text), round(line.top)
 
     def is_running(line: Line) -> bool:
+        if line.size > body and len(line.text.split()) <= 2:  # a heading such as "Lesson 4"
+            return False
         return times[identify(line)] > max(1, pages / 3) or _PAGE_NUMBER.fullmatch(line.text) is not None
 
     body, times = _find_body_size(lines), Counter(identify(line) for line in lines if line.is_marginal)
-    return [line for line in lines if not (line.is_marginal and line.size <= body and is_running(line))]
+    return [line for line in lines if not (line.is_marginal and is_running(line))]
 
 
 def _find_body_size(lines: Sequence[Line]) -> float:
@@ -189,12 +92,6 @@ def _find_body_size(lines: Sequence[Line]) -> float:
     for line in lines:
         letters[line.size] += len(line.text)
     return max(letters, key=letters.__getitem__, default=0)
-
-
-def _join_lines(texts: Sequence[str]) -> str:
-    """A hyphen between lower-case letters at a line's end is taken for a word's division, unless that has others."""
-    joined = re.sub(r"(?<![\w-])(\w+[a-zß-ÿ])[-‐]\n(?=[a-zß-ÿ]++(?!-))|\xad\n|(?<=\w[-–])\n", r"\1", "\n".join(texts))
-    return re.sub(r"(.?)\n", lambda end: end[1] + " " * (not is_unspaced(end[1])), joined)
 
 
 # ---- blocks
@@ -243,7 +140,7 @@ def _format_blocks(lines: Sequence[Line]) -> Iterator[str]:
     body, groups = _find_body_size(lines), _group_lines(lines)
 
     def classify(group: list[Line]) -> str:
-        first, text = group[0], _join_lines([line.text for line in group])
+        first, text = group[0], join_lines([line.text for line in group])
         is_set_off = first.size > 1.05 * body or (all(line.is_bold for line in group) and not is_finished(text))
         kinds = {
             "table": first.rows or (len(first.cells) > 1 and len(group) == 1 and first.size <= 1.05 * body),
@@ -260,7 +157,7 @@ def _format_blocks(lines: Sequence[Line]) -> Iterator[str]:
             continue
         for group in run:
             tag = {"code": "pre", "paragraph": "p"}.get(kind) or f"h{min(sizes.index(group[0].size) + 1, 6)}"
-            text = _join_code(group) if kind == "code" else _join_lines([line.text for line in group])
+            text = _join_code(group) if kind == "code" else join_lines([line.text for line in group])
             yield f"<{tag}>{escape(text)}</{tag}>"
 
 
@@ -285,7 +182,7 @@ def _format_table(groups: Sequence[list[Line]]) -> str:
 def _format_list(items: Sequence[list[Line]]) -> str:
     html, opened = "", list[tuple[float, str]]()
     for item in items:
-        text, left, slack = _join_lines([line.text for line in item]), item[0].left, 0.7 * item[0].size
+        text, left, slack = join_lines([line.text for line in item]), item[0].left, 0.7 * item[0].size
         mark = find_list_marks(text)[0]
         tag = "ul" if mark.style == "bullet" else "ol"
         while opened and (opened[-1][0] > left + slack or (opened[-1][0] > left - slack and opened[-1][1] != tag)):
