@@ -1,7 +1,7 @@
 """Give each row of the first step under `from` the answer that the second has to the same question, as its response.
 
 So what another tool made of a file can be viewed, measured and reviewed like a rewrite. Case and spacing of a question
-do not count, and the rows of a repeated one are paired in order.
+do not count, and the rows of a repeated one are paired by their ids, or else in order.
 """
 
 from collections import defaultdict, deque
@@ -11,6 +11,7 @@ from dataclasses import replace
 from refinery.data.splits import normalise_prompt
 from refinery.models.encoder import DEFAULT
 from refinery.ops._context import Context
+from refinery.ops._review.rows import read_own_id
 from refinery.ops._table import Table, TableParams, changed, dropped, kept
 from refinery.records import ONLY_READ, Example, Outcome, digest
 
@@ -42,12 +43,20 @@ def _list_outcomes(before: Table, after: Table) -> Iterator[Outcome]:
 
 
 def pair_rows(before: Iterable[Example], after: Iterable[Example]) -> Iterator[tuple[Example, Example | None]]:
-    waiting: defaultdict[str, deque[Example]] = defaultdict(deque)
+    """`before` is read twice."""
+    named = {key for key in map(_identify, before) if key[1] is not None}
+    waiting: defaultdict[tuple[str, str | None], deque[Example]] = defaultdict(deque)
     for row in after:
-        waiting[digest(normalise_prompt(row.prompt))].append(row)
+        question, own_id = _identify(row)
+        waiting[question, own_id if (question, own_id) in named else None].append(row)
     for row in before:
-        partners = waiting.get(digest(normalise_prompt(row.prompt)))
+        question, own_id = _identify(row)
+        partners = waiting.get((question, own_id)) or waiting.get((question, None))
         yield row, partners.popleft() if partners else None
+
+
+def _identify(row: Example) -> tuple[str, str | None]:
+    return digest(normalise_prompt(row.prompt)), read_own_id(row.meta)
 
 
 def row_bytes(params: Params) -> int:

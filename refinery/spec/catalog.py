@@ -20,11 +20,11 @@ from refinery.spec.plugins import find_plugins
 
 def names(package: str) -> list[str]:
     """The public modules of a package and the plugins of its kind, sorted."""
-    return sorted({*_shipped(package), *(plugin.name for plugin in find_plugins(package))})
+    return sorted({*list_shipped(package), *(plugin.name for plugin in find_plugins(package))})
 
 
 @lru_cache
-def _shipped(package: str) -> tuple[str, ...]:
+def list_shipped(package: str) -> tuple[str, ...]:
     refuse_shadowed(package.partition(".")[0])
     spec = importlib.util.find_spec(package)
     folders = list(spec.submodule_search_locations or []) if spec else []
@@ -60,7 +60,7 @@ def _import(package: str, name: str) -> ModuleType:
     """Raises UserError if two additions have the name, if a plugin cannot be imported, or if one of our own files has
     a syntax error or an undefined name; other errors keep their traceback."""
     plugins = [plugin for plugin in find_plugins(package) if plugin.name == name]
-    origins = [*(["Refinery"] if name in _shipped(package) else []), *(plugin.origin for plugin in plugins)]
+    origins = [*(["Refinery"] if name in list_shipped(package) else []), *(plugin.origin for plugin in plugins)]
     if len(origins) > 1:
         raise UserError(f'{origins[1]}: {origins[0]} already has the {RECORDS[package].KIND} "{name}"; rename it')
     if plugins:

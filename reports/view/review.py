@@ -184,8 +184,13 @@ class Review:
             "texts": _list_texts(choices, match),
             "support": rows.whole(row.example.meta.get("support") or row.example.meta.get("passage")),
             "decision": match and _describe_decision(match.decision, state),
-            "seen": _digest_choices(choices),
+            "seen": self._digest_row(row),
         }
+
+    def _digest_row(self, row: ReviewRow) -> str:
+        match = self.matches.by_row.get(row.example.id)
+        texts = [[each.reference, each.rewrite] for each in self._list_choices(row)]
+        return digest([texts, match and _digest(match.decision)])
 
     def _describe_choice(self, choice: Choice) -> dict[str, Any]:
         finding, is_blind = choice.finding, self.asked.get("kind") == "sample"
@@ -207,7 +212,7 @@ class Review:
         at = datetime.now(UTC).isoformat()
         if sent.id:
             chosen = [self._find_row(sent.id)]
-            is_seen = sent.seen == _digest_choices(self._list_choices(chosen[0]))
+            is_seen = sent.seen == self._digest_row(chosen[0])
         elif sent.decision == "edit" or self.asked.get("kind") == "sample":
             raise UserError("an edit, and a row of the sample, are decided one at a time")
         else:
@@ -250,10 +255,6 @@ def _list_texts(choices: Sequence[Choice], match: Match | None = None) -> list[s
         return [each.reference if each.rewrite is None else each.rewrite for each in choices]
     decided = {each.turn: each.text for each in match.decision.turns}
     return [*(decided.get(index, each.reference) for index, each in enumerate(choices[:-1])), match.decision.text]
-
-
-def _digest_choices(choices: Sequence[Choice]) -> str:
-    return digest([[each.reference, each.rewrite] for each in choices])
 
 
 def _digest(decision: Decision) -> str:

@@ -26,7 +26,7 @@ def decide_rows(store: Store, fingerprint: str, decisions: Sequence[Decision]) -
             applied[row_id] = match
     decided = {row_id: each for row_id, match in applied.items() if (each := _apply_decision(match))}
     if applied and any(step["op"] in ("reword", "mix") for step in history.list_lineage(store, fingerprint)):
-        decided = _pass_on_to_copies(store, fingerprint, applied) | decided
+        decided |= _pass_on_to_copies(store, fingerprint, applied, decided)
     return decided
 
 
@@ -75,9 +75,11 @@ def _as_edited(example: Example, old_turns: Sequence[str] = ()) -> Example:
     return replace(example, answer=example.response, meta=example.meta | ({WITHHELD: withheld} if withheld else {}))
 
 
-def _pass_on_to_copies(store: Store, fingerprint: str, matches: Mapping[str, Match]) -> dict[str, Outcome]:
+def _pass_on_to_copies(
+    store: Store, fingerprint: str, matches: Mapping[str, Match], own: Mapping[str, Outcome]
+) -> dict[str, Outcome]:
     """A row's further wordings teach its answer too. They go with it, and an answer that is changed in one of them is
-    changed in all."""
+    changed in all, whatever was decided on them before."""
     rows = [each.example for _, each in store.stream(fingerprint, split="train") if each.example]
     answers = {row.id: row.answer for row in rows}
 
@@ -88,21 +90,27 @@ def _pass_on_to_copies(store: Store, fingerprint: str, matches: Mapping[str, Mat
     for row_id, match in sorted(matches.items(), key=lambda each: each[1].decision.line):
         first, decision = find_first(match.row.example), match.decision
         has_new_answer = decision.text not in (None, match.row.example.response)
-        if row_id == first or has_new_answer:
+        is_gone = first in matches and matches[first].decision.decision == "drop"
+        if row_id == first or (has_new_answer and not is_gone):
             leading[first] = match
     decided = {}
     for row in rows:
         first = find_first(row)
-        if first not in leading or row.id in matches:
+        if first not in leading:
             continue
-        match = leading[first]
+        match, has_other_answer = leading[first], False
+        if row.id in matches:
+            example = own[row.id].example if row.id in own else row
+            if example is None or matches[row.id].decision.line >= match.decision.line:
+                continue
+            has_other_answer, row = example.response != row.response, replace(row, prompt=example.prompt)
         decision, is_of_first = match.decision, match.row.example.id == first
         scores = {"line": decision.line}
         if is_of_first and (decision.decision == "drop" or decision.turns):  # they word the old question
             decided[row.id] = Outcome(row.id, "dropped", DROPPED, None, scores)
         elif decision.decision == "keep":
             decided[row.id] = Outcome(row.id, "fell_back", ORIGINAL, row.fall_back(), scores)
-        elif decision.decision == "accept" and decision.text != match.row.example.response:
+        elif decision.decision == "accept" and (has_other_answer or decision.text != match.row.example.response):
             decided[row.id] = Outcome(row.id, "changed", ACCEPTED, _with_text(row, decision.text or ""), scores)
         elif decision.decision == "edit" and decision.text:
             edited = _as_edited(_with_text(row, decision.text))

@@ -10,6 +10,8 @@ from refinery.ops._review.rows import ReviewRow
 
 ALIKE = 0.9
 """A text that is this like another is taken for it with a typo mended."""
+RELATED = 0.6
+"""A row with the same id is another row if both its texts are less alike than this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,8 +78,13 @@ def _index_rows(decisions: Iterable[Decision], rows: Iterable[ReviewRow]) -> Ind
 
 def _find_rows(decision: Decision, index: Index) -> list[Match]:
     named = index["id", decision.id]
+    if len(named) == 1 and _is_unchanged(decision, named[0]):
+        return [Match(decision, named[0])]
     if len(named) == 1:
-        return [Match(decision, named[0], is_stale=not _is_unchanged(decision, named[0]))]
+        moved = [row for row in index["question", decision.question] if _is_unchanged(decision, row)]
+        if len(moved) == 1 and named[0].question != decision.question:  # the rows were numbered anew
+            return [Match(decision, moved[0])]
+        return [Match(decision, named[0], is_stale=True)] if _is_related(decision, named[0]) else []
     for row in index["row", decision.row]:
         if _may_be(decision, row):
             return [Match(decision, row, is_stale=not _is_unchanged(decision, row))]
@@ -112,11 +119,17 @@ def _is_unchanged(decision: Decision, row: ReviewRow) -> bool:
     return True
 
 
-def _are_alike(old: str | None, new: str) -> bool:
+def _is_related(decision: Decision, row: ReviewRow) -> bool:
+    """Else the id names another row now, or one of another source."""
+    texts = (decision.question, row.question), (decision.reference, row.example.answer)
+    return any(old is None or _are_alike(old, new, RELATED) for old, new in texts)
+
+
+def _are_alike(old: str | None, new: str, least: float = ALIKE) -> bool:
     if old is None:
         return False
     matcher = SequenceMatcher(None, old, new, autojunk=False)
-    return matcher.quick_ratio() >= ALIKE and matcher.ratio() >= ALIKE
+    return matcher.quick_ratio() >= least and matcher.ratio() >= least
 
 
 def describe_stale(matches: Matches, file: str) -> list[str]:

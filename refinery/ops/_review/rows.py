@@ -66,11 +66,22 @@ def list_rows(store: Store, fingerprint: str) -> Iterator[ReviewRow]:
         for row in rows:
             seen.add(row.id)
             yield ReviewRow(row, originals.get(row.id, row).prompt)
-    for step in lineage:
+    guarded = {each["fingerprint"] for step in filter(_is_guard, lineage) for each in _list_read(store, step)}
+    for step in (step for step in lineage if step["fingerprint"] not in guarded):
         for row in read_examples(store, step["upstream"], _list_rejected(store, step)).values():
             if row.id not in seen and TURN not in row.meta:
                 seen.add(row.id)
                 yield ReviewRow(row, row.prompt, is_left_out=True)
+
+
+def _is_guard(step: Row) -> bool:
+    """Whether it may remove test items or private text. A row that was left out before it has not passed it."""
+    is_plugin = step["op"] not in catalog.list_shipped(catalog.OPS)
+    return bool(step["upstream"] and (is_plugin or step["op"] == "sql" or step["params"].get("against")))
+
+
+def _list_read(store: Store, step: Row) -> list[Row]:
+    return [each for upstream in step["upstream"] for each in history.list_lineage(store, upstream)]
 
 
 def _list_rejected(store: Store, step: Row) -> list[str]:

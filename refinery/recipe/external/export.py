@@ -8,6 +8,7 @@ from pathlib import Path
 from refinery.data import export as exporting
 from refinery.data.export import SPLITS
 from refinery.data.formats.decisions import read_decisions
+from refinery.data.sources import reading_key
 from refinery.errors import UserError, check_known, did_you_mean
 from refinery.graph.points import PointSteps, choose_point, read_points
 from refinery.graph.steps import has_params
@@ -134,18 +135,23 @@ def _step(store: Store, point: PointSteps, name: str) -> Row:
             continue
         done.add(current)
         row = steps.get(current)
-        if row is None or row["status"] != "complete" or (spec is not None and not _as_written(spec, steps, row)):
+        if (
+            row is None
+            or row["status"] != "complete"
+            or (spec is not None and not _as_written(store, spec, steps, row))
+        ):
             raise UserError(f"export: step {current} is out of date with the spec; `refinery run` updates it")
         waiting += spec.graph[current].upstream if spec is not None and current in spec.graph else []
     return steps[name]
 
 
-def _as_written(spec: Spec, steps: dict[str, Row], row: Row) -> bool:
+def _as_written(store: Store, spec: Spec, steps: dict[str, Row], row: Row) -> bool:
     """Whether a stored step has the spec's parameters and inputs. Changes of data or models are not seen here:
     `refinery plan` shows them."""
     name = row["name"]
     if name not in spec.graph:
-        return has_params(row, spec.all_sources[name])
+        source = spec.all_sources[name]  # one that was moved is still the stored step
+        return has_params(row, source) or store.reading(reading_key(source) or "") == row["fingerprint"]
     step = spec.graph[name]
     reads = [steps[upstream]["fingerprint"] if upstream in steps else None for upstream in step.upstream]
     return bool(row["op"] == step.op and has_params(row, step.params) and row["upstream"] == reads)

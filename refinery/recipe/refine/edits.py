@@ -4,21 +4,24 @@ A copy of that file as it was written lies beside the store. Both are read alike
 """
 
 import shutil
-from collections import defaultdict, deque
-from collections.abc import Callable, Iterable, Sequence
+from bisect import bisect
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from difflib import SequenceMatcher
 from pathlib import Path
+from typing import Any
 
 from pydantic import BaseModel
 
 from refinery.data import files
-from refinery.data.formats.decisions import Decision, add_decisions
+from refinery.data.formats.decisions import Decision, add_decisions, read_decisions
 from refinery.data.formats.write_back import APART
 from refinery.data.settings import SourceSpec, SplitSpec
 from refinery.data.sources import read_source
 from refinery.errors import UserError
+from refinery.ops._review.matching import match_decisions
 from refinery.ops._review.rows import ReviewRow, list_rows, read_examples, read_own_id
 from refinery.records import Example, Message, digest, file_digest
 from refinery.spec.spec import Spec
@@ -27,6 +30,11 @@ from refinery.store.store import Store
 
 ALIKE = 0.6
 """From this likeness on, a row with another question and another answer is still the one that stood there."""
+NEAR = 20
+"""Unpaired rows on each side of its place with which such a row is compared."""
+
+type Changes = dict[str, tuple[Example, Example] | None]
+"""By a row's id: the row in the file as it was written and as it is now, or None if it is deleted."""
 
 
 class WrittenFile(BaseModel):
@@ -66,7 +74,7 @@ def remember_file(spec: Spec, store: Store, written: WrittenFile) -> None:
         shutil.rmtree(copy.parent, ignore_errors=True)
         copy.parent.mkdir(parents=True)
         if path.is_dir():
-            shutil.copytree(path, copy)
+            shutil.copytree(path, copy, copy_function=shutil.copyfile)  # its time is that of writing
         else:
             shutil.copyfile(path, copy)
         _save_record(spec, written)
@@ -98,14 +106,23 @@ def take_up_edits(spec: Spec, log: Callable[[str], None]) -> None:
     found = _align_rows(old, new)
     store = Store(spec.store_path, read_only=True)
     deletes = 2 * len(found.deleted) <= len(old)  # else it is rather an excerpt, or another file
-    changes = {written.ids[index]: row for index, row in found.edited.items() if index < len(written.ids)}
-    deleted = [written.ids[index] for index in found.deleted if deletes and index < len(written.ids)]
-    decisions = _decide(store, written, changes, deleted)
+    edited = {index: row for index, row in found.edited.items() if index < len(written.ids)}
+    reshaped = [row for index, row in edited.items() if len(row.prompt) != len(old[index].prompt)]
+    changes: Changes = {written.ids[index]: None for index in found.deleted if deletes and index < len(written.ids)}
+    for index, row in edited.items():
+        if len(row.prompt) == len(old[index].prompt):
+            changes[written.ids[index]] = old[index], row
+    decisions, clashes = _decide(store, spec, written, changes)
     if decisions:
-        add_decisions(spec.decisions_file, decisions, spec.store_path)
+        add_decisions(spec.decisions_file, [*decisions, *(each for each, wins in clashes if wins)], spec.store_path)
         drops = sum(each.decision == "drop" for each in decisions)
         counts = f"{len(decisions) - drops:,} edited and {drops:,} deleted rows"
         log(f"{counts} of {path} are now decisions in {spec.decisions_file}")
+    if clashes:
+        place = f"{spec.decisions_file}:{clashes[0][0].line}"
+        log(f"warning: {len(clashes):,} rows were changed both in {path} and in review; the later counts (see {place})")
+    if reshaped:
+        log(f"warning: {len(reshaped):,} rows of {path} have more or fewer turns and are not taken up; edit the source")
     if not deletes:
         log(f"warning: {path} lacks most of its rows, which are not taken as dropped; drop them in the viewer")
     if found.added:
@@ -136,62 +153,122 @@ class _Alignment:
 
 
 def _align_rows(old: Sequence[Example], new: Sequence[Example]) -> _Alignment:
-    """The file may have been sorted too. Each key in turn pairs rows that are still alone."""
-    keys: list[Callable[[Example], object]] = [
-        lambda row: (read_own_id(row.meta), row.conversation, row.response),
-        lambda row: read_own_id(row.meta),
-        lambda row: row.conversation,
-        lambda row: row.response,
+    """The file may have been sorted or renumbered too. Each key in turn pairs rows that are still alone."""
+    exact: list[Callable[[Example], object]] = [
+        lambda row: (row.conversation, row.response, _join_columns(row)),
+        lambda row: (row.conversation, row.response, read_own_id(row.meta)),
+        lambda row: (row.conversation, row.response),
     ]
-    alone, fresh, edited = dict(enumerate(old)), list(new), {}
-    for key in keys:
-        waiting: dict[object, deque[int]] = defaultdict(deque)
-        for index, row in alone.items():
-            waiting[key(row)].append(index)
-        waiting.pop(None, None)
-        unpaired = []
-        for row in fresh:
-            if not waiting.get(key(row)):
-                unpaired.append(row)
-            elif _differ(alone.pop(index := waiting[key(row)].popleft()), row):
-                edited[index] = row
-        fresh = unpaired
-    added = len(fresh)
-    for (index, before), after in zip(list(alone.items()), fresh, strict=False):
-        one, other = (f"{row.question} {row.response}" for row in (before, after))
-        if SequenceMatcher(None, one, other, autojunk=False).ratio() >= ALIKE:
-            edited[index] = after
+    partial: list[Callable[[Example], object]] = [
+        lambda row: (row.conversation, _join_columns(row)),
+        lambda row: row.conversation,
+        lambda row: read_own_id(row.meta),
+        lambda row: row.response,
+        lambda row: next((turn["content"] for turn in row.prompt if turn["role"] == "user"), None),
+    ]
+    alone, fresh, pairs = dict(enumerate(old)), dict(enumerate(new)), {}
+    for key in [*exact, *partial]:
+        olds, news = _group_rows(alone, key), _group_rows(fresh, key)
+        for value, places in news.items():
+            if key in exact or len(olds.get(value, ())) == len(places):  # else it is open which row is which
+                for index, place in zip(olds.get(value, ()), places, strict=False):
+                    del alone[index]
+                    pairs[index] = fresh.pop(place)
+    waiting = list(alone)
+    for place, row in list(fresh.items()):
+        after = bisect(waiting, place)
+        near = [each for each in waiting[max(0, after - NEAR) : after + NEAR] if each in alone]
+        likeness, index = max(((_measure_likeness(alone[each], row), each) for each in near), default=(0, 0))
+        if likeness >= ALIKE:
             del alone[index]
-            added -= 1
-    return _Alignment(edited, list(alone), added)
+            pairs[index] = fresh.pop(place)
+    edited = {index: row for index, row in pairs.items() if _differ(old[index], row)}
+    return _Alignment(edited, list(alone), len(fresh))
+
+
+def _group_rows(rows: Mapping[int, Example], key: Callable[[Example], object]) -> dict[object, list[int]]:
+    groups = defaultdict(list)
+    for index, row in rows.items():
+        groups[key(row)].append(index)
+    groups.pop(None, None)
+    return groups
+
+
+def _join_columns(row: Example) -> str:
+    """Without those that repeat the answer."""
+    return " ".join(str(value) for value in row.meta.values() if value != row.response)
+
+
+def _measure_likeness(old: Example, new: Example) -> float:
+    one, other = (f"{row.question} {row.response} {_join_columns(row)}".split() for row in (old, new))
+    return SequenceMatcher(None, one, other, autojunk=False).ratio()
 
 
 def _differ(old: Example, new: Example) -> bool:
+    return not (_is_same(old.conversation, new.conversation) and _is_same(old.response, new.response))
+
+
+def _is_same(old: str, new: str) -> bool:
     """An editor or a spreadsheet may change the line ends of every row."""
-    return any(
-        one.strip().splitlines() != other.strip().splitlines()
-        for one, other in ((old.conversation, new.conversation), (old.response, new.response))
-    )
+    return old.strip().splitlines() == new.strip().splitlines()
 
 
-def _decide(store: Store, written: WrittenFile, edited: dict[str, Example], deleted: Iterable[str]) -> list[Decision]:
-    deleted, at = set(deleted), datetime.now(UTC).isoformat()
+def _decide(
+    store: Store, spec: Spec, written: WrittenFile, changes: Changes
+) -> tuple[list[Decision], list[tuple[Decision, bool]]]:
+    """Return the new decisions; and those of the viewer that they clash with, each with whether it is the later."""
+    assert spec.decisions_file
+    rows = [row for row in list_rows(store, written.step) if row.example.id in changes]
+    earlier = match_decisions(read_decisions(spec.decisions_file), rows).by_row
     sources = [step["fingerprint"] for step in history.list_lineage(store, written.step) if not step["upstream"]]
-    given = read_examples(store, sources, list(edited))
-    note, decisions = f"taken from {written.path}", []
-    for row in list_rows(store, written.step):
-        if row.example.id in deleted:
-            decisions.append(row.decide("drop", note=note, at=at))
-        elif new := edited.get(row.example.id):
-            prompt = _pick_turns(row, given.get(row.example.id), new)
-            decisions.append(row.decide("edit", new.response.strip(), prompt, note=note, at=at))
-    return decisions
+    given = read_examples(store, sources, list(changes))
+    written_at, saved_at = _find_time(_find_copy(spec, written)), _find_time(Path(written.path))
+    more: dict[str, Any] = {"note": f"taken from {written.path}", "at": datetime.now(UTC).isoformat()}
+    decisions, clashes = [], []
+    for row in rows:
+        match, change = earlier.get(row.example.id), changes[row.example.id]
+        before = match.decision if match and match.is_applied else None
+        if change is None:
+            decisions.append(row.decide("drop", **more))
+        else:
+            prompt = _pick_turns(row, given.get(row.example.id), *change, before)
+            decisions.append(row.decide("edit", _pick_answer(row, *change, before), prompt, **more))
+        is_unseen = before and (before.at or "") > written_at and before.note != more["note"]
+        if before and is_unseen and _clash(before, change):
+            clashes.append((before, (before.at or "") > saved_at))
+    return decisions, clashes
 
 
-def _pick_turns(row: ReviewRow, given: Example | None, new: Example) -> list[Message]:
+def _find_time(path: Path) -> str:
+    return datetime.fromtimestamp(max(file.stat().st_mtime for file in files.files_of(path)[0]), UTC).isoformat()
+
+
+def _clash(decision: Decision, change: tuple[Example, Example] | None) -> bool:
+    """A question that is mended in the file goes well with an answer that is chosen in the viewer."""
+    if change is None or decision.decision == "drop":
+        return (change is None) != (decision.decision == "drop")
+    old, new = change
+    has_new_turns = not _is_same(old.conversation, new.conversation)
+    return not _is_same(old.response, new.response) or (has_new_turns and bool(decision.turns))
+
+
+def _pick_answer(row: ReviewRow, old: Example, new: Example, before: Decision | None) -> str:
+    if before is None or before.decision == "drop" or not _is_same(old.response, new.response):
+        return new.response.lstrip("\r\n").rstrip()
+    return before.text or row.example.answer
+
+
+def _pick_turns(
+    row: ReviewRow, given: Example | None, old: Example, new: Example, before: Decision | None
+) -> list[Message]:
     """A turn that is the source's own must not undo what a step has removed from it."""
     source_turns = given.prompt if given else row.prompt
     if not len(row.prompt) == len(source_turns) == len(new.prompt):
         return row.example.prompt
-    turns = zip(row.prompt, source_turns, new.prompt, strict=True)
-    return [own if edited == source else edited for own, source, edited in turns]
+    picked = [
+        own if now == source else now for own, source, now in zip(row.prompt, source_turns, new.prompt, strict=True)
+    ]
+    for each in before.turns if before else ():
+        if old.prompt[each.turn] == new.prompt[each.turn]:
+            picked[each.turn] = picked[each.turn] | {"content": each.text}
+    return picked

@@ -13,6 +13,7 @@ from typing import Any
 
 from refinery import diagnostics
 from refinery.checks.language import is_english
+from refinery.data.formats.decisions import name_decisions
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import Reading, locate_rows
 from refinery.diagnostics._pairs import Pair, Pairs, spooled
@@ -71,8 +72,10 @@ class TwoFiles:
         earlier = read_command(target)
         if target.exists() and earlier[:2] != ["refinery", "view"]:
             raise UserError(f"{target} exists, and is never overwritten; move it away")
-        if earlier and format_command(*earlier[1:]) != command:
-            set_aside(target)
+        if earlier[3:] and format_command(*earlier[1:]) != command:
+            old, decisions = set_aside(target), name_decisions(target)
+            if earlier[3] != self.after.path and Path(earlier[3]).exists() and decisions.exists():  # else it was moved
+                self.notes.append(f"the decisions on {earlier[3]} are now in {decisions.rename(name_decisions(old))}")
         if not target.exists():
             english = is_english([f"{pair.question} {pair.raw}" for pair in self.pairs.sample(500)])
             step = {"op": "pair_answers", "from": ["source", "after"], "encoder": DEFAULT if english else MULTILINGUAL}
@@ -159,6 +162,7 @@ def _read_file(path: str, options: RowOptions) -> _File:
 def store_files(before: Path | str, after: Path | str, log: Callable[[str], None], **options: Any) -> Spec:
     """Return the spec under which the pairs of two files are stored."""
     files = pair_files(before, after, **options)
+    spec = files.store()
     for note in files.notes:
         log(f"note: {note}")
-    return files.store()
+    return spec

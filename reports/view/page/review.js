@@ -9,6 +9,8 @@ let reviewed = null; // the row that is on the screen; null while another is on 
 let isSaving = false;
 const undoable = []; // when this page's decisions were saved
 const drafts = new Map(); // what was typed, by row: leaving the editor or undoing loses none of it
+const unsaved = new Set();
+addEventListener("beforeunload", (event) => unsaved.size && event.preventDefault());
 
 const reviewAsked = () => ({ run: at.run, kind: at.kind, search: at.search, within: at.within });
 const isEditing = () => Boolean($("#review textarea"));
@@ -95,7 +97,10 @@ function edit(row) {
   const texts = drafts.get(row.id) ?? [...row.texts];
   const areas = texts.map((value, place) => make("textarea", {
     value, dir: "auto", rows: Math.min(14, 2 + (value.length >> 7) + value.split("\n").length), "aria-label": ROLES[row.choices[place].role] ?? "Turn",
-    oninput: ({ target }) => drafts.set(row.id, Object.assign(texts, { [place]: target.value })),
+    oninput: ({ target }) => {
+      drafts.set(row.id, Object.assign(texts, { [place]: target.value }));
+      unsaved.add(row.id);
+    },
   }));
   const save = () => decide(row, { decision: "edit", texts });
   const form = make("div", { className: "asked", onkeydown: (event) => {
@@ -139,6 +144,7 @@ function report(words) {
 const decide = (row, sent) => saving(async () => {
   const next = reviewList.neighbour();
   const saved = await send("decide", reviewAsked(), { ...sent, id: row.id, seen: row.seen });
+  unsaved.delete(row.id);
   undoable.push(saved.at);
   report("Saved. U undoes it.");
   note({ id: next }, true);

@@ -223,7 +223,7 @@ def _describe_edits(editor: Editor, fate: str) -> list[str]:
     counts = {
         f"new answers are in the column {APART}, since the old ones are not one cell's own text": editor.apart,
         f"rows cannot be read (the first at {editor.first_unreadable}), and {fate}": editor.unreadable,
-        f"translated rows stay as they were, since a text {no_place}, or was not read": editor.unplaced_rows,
+        f"rows with a new question stay as they were, since a text {no_place}, or was not read": editor.unplaced_rows,
         f"earlier answers stay as they were, since each {no_place}": editor.unplaced_turns,
     }
     for name, rows in editor.renewed_turns.items():

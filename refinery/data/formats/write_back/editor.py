@@ -119,11 +119,16 @@ class Editor:
             if changed := _place_turn(self.source, row, index, without_tools(turn), fixed):
                 row = changed
                 placed.append(index)
+        exchange = _read_exchange(self.source, given)
+        asks_anew = exchange and any(index == len(exchange[0]) - 1 and index not in placed for index in new.turns)
+        if asks_anew:  # the new answer is not for the old question
+            self.unplaced_rows += 1
+            return {}
         if new.all_or_none and (len(placed) < len(new.turns) or not _can_complete(self.source, row, new, fixed)):
             self.unplaced_rows += 1
             return {}
         self.unplaced_turns += len(new.turns) - len(placed)
-        if old := _read_exchange(self.source, given):
+        if old := exchange:
             texts = [(without_tools(old[0][index]), without_tools(new.turns[index])) for index in placed]
             others = [name for name in row if row[name] is given[name]]
             row = row | {name: self._renew_turn_copies(name, row[name], old, texts, fixed) for name in others}
