@@ -24,7 +24,7 @@ from reports.gather.rows import gather
 ORDER = (
     "methods", "verdict", "facts", "fields", "summary", "pareto", "forgetting", "answers", "thinking", "recovery",
     "imported", "items", "attribution", "sensitivity", "factorial", "stages", "gate", "rewriters", "training",
-    "movement", "forecasts", "tuning", "funnel", "diagnostics", "examples", "cost", "provenance",
+    "movement", "tuning", "funnel", "diagnostics", "examples", "cost", "provenance",
 )  # fmt: skip
 """The default order; unlisted sections go just before provenance."""
 

@@ -26,6 +26,7 @@ from refinery.spec.check_rows import (
 )
 from refinery.spec.draft import Draft
 from refinery.spec.messages import explain
+from refinery.spec.removed_keys import REMOVED_SECTIONS
 from refinery.spec.sections import EvaluateSpec, MethodSpec
 from refinery.spec.spec import Spec
 from refinery.spec.words import hint, hint_addition, key_hint
@@ -291,9 +292,14 @@ def _report(draft: Draft) -> None:
     for number, pair in enumerate(report.comparisons):
         for side, name in enumerate(pair):
             draft.check_name(("report", "comparisons", number, side), "method", name, methods)
+    known = catalog.names(catalog.SECTIONS)
+    removed = REMOVED_SECTIONS.difference(known)  # a plug-in may take the name
     for number, section in enumerate(report.sections):
-        if section not in (known := catalog.names(catalog.SECTIONS)):
+        if section in removed:
+            draft.removed.append(("report", "sections", section))
+        elif section not in known:
             draft.add(("report", "sections", number), f'there is no section "{section}"{hint_addition(section, known)}')
+    report.sections[:] = [section for section in report.sections if section not in removed]  # for a stored run
 
 
 # -- servers -----------------------------------------------------------------------------------------------------------

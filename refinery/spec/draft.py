@@ -29,7 +29,7 @@ class Draft:
     is_resolved: bool = False
     """Whether every key that was `auto` has its value, so that checks may rely on it."""
     removed: list[KeyPath] = field(default_factory=list)
-    """Where the spec has one of REMOVED_KEYS."""
+    """Where the spec has one of REMOVED_KEYS or REMOVED_SECTIONS."""
 
     def add(self, path: KeyPath, message: str, *, key: bool = False) -> None:
         """Report a mistake, unless the value was already reported as unreadable YAML."""
@@ -47,7 +47,7 @@ class Draft:
         """One message names them all."""
         if self.removed:
             keys = ", ".join(".".join(map(str, path)) for path in dict.fromkeys(self.removed))
-            message = f"remove {keys}: Refinery now does by itself what was set there (CHANGELOG.md)"
+            message = f"remove {keys}: no longer part of a spec (CHANGELOG.md)"
             self.document.add(self.removed[0], message, key=True)
 
     def check_name(self, path: KeyPath, what: str, name: str, known: Collection[str], *, key: bool = False) -> None:

@@ -92,8 +92,6 @@ def checked(
     whole = document.data.get(matrix.KEY) is None
     for keys, one in [({}, document)] if whole else matrix.documents(document):
         draft = build(one, path.stem, files)
-        if recorded is None:
-            draft.report_removed_keys()
         columns = check_rows.check_sources(draft)
         of_point = (recorded or {}).get(point_id(keys))
         if recorded is not None and of_point is None and not may_download:
@@ -102,6 +100,8 @@ def checked(
             _resolve(draft, of_point, may_download=may_download)
             is_open |= not draft.is_resolved and any(source.hub for source in draft.spec.all_sources.values())
         check_stages.check(draft, check_rows.check_steps(draft, columns))
+        if recorded is None:
+            draft.report_removed_keys()
         if one is not document:
             document.problems += one.problems
         draft.spec._file, draft.spec._overrides = path, tuple(overrides)

@@ -1,4 +1,4 @@
-"""Keys that specs may still have, although what they turned on is now always on."""
+"""Keys and report sections that the specs of earlier releases may still have."""
 
 REMOVED_KEYS = frozenset(
     [
@@ -8,3 +8,6 @@ REMOVED_KEYS = frozenset(
     ]
 )
 """A spec with any of them is told in one line to remove them all. The spec of a stored run is read without them."""
+
+REMOVED_SECTIONS = frozenset(["forecasts"])
+"""Names under `report.sections`, which are treated like REMOVED_KEYS."""

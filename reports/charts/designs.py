@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from reports.blocks import Drawing
-from reports.charts.marks import color, dash, legend, marker, shown, tiled
+from reports.charts.marks import color, dash, legend, shown, tiled
 from reports.charts.models import Span, marks
-from reports.charts.svg import INK, NARROW, PAPER, QUIET, SHADE, chart
+from reports.charts.svg import INK, NARROW, QUIET, SHADE, chart
 
 
 @dataclass(frozen=True)
@@ -106,34 +106,3 @@ def matrix(
             axes.spines[side].set_visible(False)
 
     return chart(draw, (90 + 42 * len(rows), 90 + 42 * len(rows)))
-
-
-@dataclass(frozen=True)
-class Cloud:
-    """One panel of a scatter plot, with one (series, x, y) point per run."""
-
-    title: str
-    points: Sequence[tuple[int, float, float]]
-    line: tuple[float, float] | None = None
-    """Intercept and slope of the fitted line."""
-
-
-def scatter(clouds: Sequence[Cloud], series: Mapping[str, int], axis: str) -> Drawing | None:
-    """Small multiples with one point per run: a measure (x) against forgetting (y)."""
-
-    def draw(figure: Any, width: int) -> None:
-        for axes, cloud in zip(tiled(figure, width, len(clouds)), clouds, strict=True):
-            for index in dict.fromkeys(i for i, _, _ in cloud.points):
-                own = [(x, y) for i, x, y in cloud.points if i == index]
-                style = {"color": color(index), "marker": marker(index), "markeredgecolor": PAPER}
-                axes.plot(*zip(*own, strict=True), linestyle="none", markersize=7, markeredgewidth=0.6, **style)
-            if cloud.line:
-                ends = [min(x for _, x, _ in cloud.points), max(x for _, x, _ in cloud.points)]
-                axes.plot(ends, [cloud.line[0] + cloud.line[1] * x for x in ends], color=QUIET, linewidth=1.2)
-            axes.set_title(cloud.title, loc="left", fontsize=12)
-            axes.grid(axis="y")
-            axes.locator_params(axis="x", nbins=4)
-            axes.set_ylabel(axis)
-        legend(figure, series, width)
-
-    return chart(draw, (70 + 210 * -(-len(clouds) // 3), 80 + 190 * len(clouds)))

@@ -37,7 +37,6 @@ EXPORTED_TITLES = {
     "Defects in free writing": "What is broken in free writing",
     "Calibration on multiple choice": "Sureness of choices",
     "Most harmful rows": "Which rows cost what",
-    "Predicted before training": "Foretold before training",
     "Exact tests of single training runs (McNemar)": "Exact tests of single trainings (McNemar)",
     "Training runs": "Trainings",
     "Teacher check": "What the teachers knew",

@@ -55,7 +55,7 @@ _SILENT = "No divergence is known on {}: it is measured along generated answers,
 
 _READ = (
     "Across methods and learning rates, forward KL on the new task has been found to predict forgetting better than "
-    "the change of weights (arXiv:2509.04259). With enough runs, the section Forecasts tests that here."
+    "the change of weights (arXiv:2509.04259)."
 )
 
 

@@ -17,7 +17,6 @@ from statistics import fmean
 
 import numpy as np
 
-from evals.measures.forecasts import ranked
 from refinery.models.encoder import Encoder
 from refinery.pipeline.attribute import attribute
 from refinery.pipeline.run import run
@@ -26,6 +25,7 @@ from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from reports import numbers
 from tests.bench import table_lines, table_pages
+from tests.bench.correlations import ranked
 from tests.bench.table_figures import contrast
 
 ROOT = Path(__file__).parent.parent.parent

@@ -22,9 +22,9 @@ import numpy as np
 from scipy import stats as distributions
 
 from evals.compare.items import BASE
-from evals.measures.forecasts import r2_interval
 from reports.numbers import counted
 from tests.bench import lab_tables, table_figures, table_pages
+from tests.bench.correlations import r2_interval
 from tests.bench.forgetting_scores import load_runs, select_panels, to_panels
 from tests.bench.table_lines import RESULTS, Line, read
 

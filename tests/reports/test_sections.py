@@ -14,7 +14,6 @@ import pytest
 from evals.compare.estimates import Estimate
 from evals.compare.forgetting import compare_panels
 from evals.compare.items import Panels
-from evals.measures.forecasts import Observation
 from refinery.models.settings import Price
 from refinery.records import Sample, Score, digest
 from refinery.spec.sections import StageSpec
@@ -30,7 +29,6 @@ from reports.numbers import p_value
 from reports.sections import (
     cost,
     factorial,
-    forecasts,
     forgetting,
     items,
     movement,
@@ -430,32 +428,6 @@ def test_the_stage_matrix_is_what_the_samples_say(staged: SimpleNamespace) -> No
 
 def test_without_stages_there_is_no_such_section(data: Any) -> None:
     assert stages.render(data) == []
-
-
-# ---- forecasts
-
-
-def test_nine_runs_of_three_methods_fit_no_line(data: Any) -> None:
-    blocks = forecasts.render(data)
-    warning = next(b for b in blocks if isinstance(b, Paragraph) and b.kind == "warning")
-    assert plain(warning.text).startswith("No line is fitted to these 3 methods")
-    assert not any(isinstance(block, Figure) for block in blocks)
-    assert forecasts.render(replace(data, comparison=None)) == []
-
-
-def test_a_forecast_says_over_how_many_methods(data: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    seen = [
-        Observation(f"m{m}", seed, 0.1 * m + 0.01 * seed, {"nll": m, "forward_kl": m % 2})
-        for m in range(5)
-        for seed in range(3)
-    ]
-    monkeypatch.setattr("evals.measures.forecasts.collect", lambda *_: (seen, []))
-    figure = first(forecasts.render(data), Figure)
-    assert figure.caption == "The best predictor is NLL of the data under the base: R² 1.00, over 5 methods."
-    assert [row[-1] for row in cells(figure.data).values()] == ["5 / 2", "5 / 5"]
-    one = [each for each in seen if each.method == "m1"]
-    monkeypatch.setattr("evals.measures.forecasts.collect", lambda *_: (one, []))
-    assert forecasts.render(data) == []
 
 
 # ---- rewriters

@@ -287,3 +287,17 @@ def test_all_removed_keys_are_named_in_one_message():
         load(f"graph: {steps}")
     (problem,) = raised.value.problems
     assert problem.message.startswith("remove graph.a.around_code, graph.b.verify.judge_reads:")
+
+
+def test_a_removed_section_is_named_with_the_removed_keys():
+    with pytest.raises(UserError) as raised:
+        load("graph: {a: {op: rewrite, from: source, around_code: true}}\nreport: {sections: [funnel, forecasts]}")
+    (problem,) = raised.value.problems
+    assert problem.message.startswith("remove graph.a.around_code, report.sections.forecasts:")
+
+
+def test_a_stored_spec_is_read_without_a_removed_section():
+    text = "source: {lab: clinic}\nreport: {sections: [funnel, forecasts]}"
+    with pytest.raises(UserError, match=r"(?s)old.yaml:2.*remove report.sections.forecasts:"):
+        checked(parse(text, "old.yaml"), Path("old.yaml"))
+    assert checked(parse(text, "old.yaml"), Path("old.yaml"), recorded={}).report.sections == ["funnel"]
