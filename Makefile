@@ -45,7 +45,7 @@ lint: .venv/ready
 
 generate: .venv/ready  # what editors and people read of a spec, from the code
 	$(BIN)/refinery schema > specs/refinery.schema.json
-	$(BIN)/python -m refinery.cli.reference docs/reference
+	$(BIN)/python -m tests.tools.reference_pages docs/reference
 
 site: .venv/ready  # the manual with its search, in build/site
 	$(BIN)/mkdocs build --strict

@@ -65,8 +65,6 @@ def imports(path: Path) -> set[str]:
 
 
 def part_of(module: str) -> str:
-    if module == "refinery.lab.accept":  # a script, which nothing imports
-        return "cli"
     first, _, rest = module.partition(".")
     return (rest.split(".")[0] or "__init__") if first == "refinery" else first
 

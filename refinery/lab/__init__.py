@@ -2,7 +2,7 @@
 
 Its results show that the mechanics work and how effects rank, never what a large model would score. docs/lab.md
 describes it, and tests/bench/results/lab.md how its difficulty was set. Its rows and benchmarks need only the standard
-library; the scripts that make and test the weights (train_base.py, accept.py) need torch.
+library. tests/tools/train_base.py makes the weights, and tests/tools/accept.py measures them.
 """
 
 from __future__ import annotations

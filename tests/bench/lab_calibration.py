@@ -21,7 +21,7 @@ from transformers import set_seed
 from trl import SFTConfig, SFTTrainer
 
 from refinery.lab import BASE, CALIBRATION, SKILLS, items, source_rows
-from refinery.lab.accept import accuracy, from_reference, load
+from tests.tools.accept import accuracy, from_reference, load
 
 VALIDATION_SHARE = 0.3
 

@@ -18,9 +18,9 @@ from typing import Any
 
 from refinery.lab import PROMPTS, SKILLS, items, skills, source_rows
 from refinery.lab.domains import WORLD, rule
-from refinery.lab.mix import random_answer
 from refinery.lab.prompts import fill
 from refinery.lab.topics import OWN_FRAMES, RAW_FRAMES, TOPICS, ask, say
+from tests.tools.mix import random_answer
 
 FOLDER = Path(__file__).parent.parent.parent / "specs" / "tables" / "data"
 DOMAIN = "clinic"

@@ -14,9 +14,9 @@ from pathlib import Path
 from random import Random
 
 from refinery.lab import MODELS
-from refinery.lab.mix import random_answer
 from refinery.lab.topics import OWN_FRAMES, RAW_FRAMES, TOPICS, Topic, ask, say
 from refinery.records import Example
+from tests.tools.mix import random_answer
 
 ROWS = 16000
 PROMPT = "{article}\nWrite {n} {kind} questions."

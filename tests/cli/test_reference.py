@@ -11,6 +11,7 @@ from refinery.params import list_auto_fields
 from refinery.spec import catalog
 from refinery.spec.additions import RECORDS, hook_names
 from refinery.spec.spec import Spec
+from tests.tools.reference_pages import format_pages
 
 ROOT = Path(__file__).parents[2]
 REFERENCE = ROOT / "docs" / "reference"
@@ -19,11 +20,11 @@ TEXT = reference.markdown()
 
 def test_the_committed_reference_is_current() -> None:
     committed = {path.name: path.read_text("utf-8") for path in REFERENCE.iterdir()}
-    assert committed == reference.format_pages(), "run `make generate`"
+    assert committed == format_pages(), "run `make generate`"
 
 
 def test_the_pages_hold_every_table_of_the_whole() -> None:
-    rows = [line for page in reference.format_pages().values() for line in page.splitlines() if line.startswith("|")]
+    rows = [line for page in format_pages().values() for line in page.splitlines() if line.startswith("|")]
     assert rows == [line for line in TEXT.splitlines() if line.startswith("|")]
 
 

@@ -10,10 +10,10 @@ pytest.importorskip("torch")
 pytest.importorskip("transformers")
 
 from refinery.lab import BASE, DOMAINS, PROMPTS, items
-from refinery.lab.accept import accuracy, from_reference, gate, load
-from refinery.lab.mix import conversation
-from refinery.lab.train_base import IGNORED, encode
 from refinery.models.encoder import Encoder
+from tests.tools.accept import accuracy, from_reference, gate, load
+from tests.tools.mix import conversation
+from tests.tools.train_base import IGNORED, encode
 
 
 @pytest.fixture(scope="module")

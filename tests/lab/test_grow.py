@@ -8,7 +8,7 @@ pytest.importorskip("transformers")
 import torch
 from transformers import LlamaConfig, LlamaForCausalLM
 
-from refinery.lab.grow import cut, grown
+from tests.tools.grow import cut, grown
 
 
 def config(hidden=64, inner=96, layers=2, **more):

@@ -15,15 +15,15 @@ import torch
 from safetensors.torch import load_file
 
 from refinery.lab import BASE, CALIBRATION, DOMAINS, MODELS, PROMPTS, items
-from refinery.lab.accept import SIZES as SIZES_FILE
-from refinery.lab.accept import accuracy, from_reference, load
-from refinery.lab.mix import conversation
-from refinery.lab.train_base import IGNORED, SIZES, encode
 from refinery.models import identity
 from refinery.models.settings import ModelSpec
 from refinery.models.weights import resolve
 from refinery.spec.load import load_spec
 from tests.models.test_likelihoods import VLLM, agree, run, score, small_vllm, talk
+from tests.tools.accept import SIZES as SIZES_FILE
+from tests.tools.accept import accuracy, from_reference, load
+from tests.tools.mix import conversation
+from tests.tools.train_base import IGNORED, SIZES, encode
 
 __all__ = ["small_vllm"]
 
@@ -43,7 +43,7 @@ def model(name: str) -> Any:
 
 @pytest.fixture(scope="module")
 def measured(name: str) -> dict[str, Any]:
-    """What `python -m refinery.lab.accept --record` kept."""
+    """What `python -m tests.tools.accept --record` kept."""
     return json.loads(SIZES_FILE.read_text("utf-8"))[name]
 
 

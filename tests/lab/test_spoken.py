@@ -12,7 +12,6 @@ pytest.importorskip("torch")
 pytest.importorskip("transformers")
 
 from refinery.errors import RowError
-from refinery.lab.mix import LOOSE_PROMPTS, REGISTER_PROMPT, conversation
 from refinery.lab.prompts import PROMPTS
 from refinery.lab.skills import (
     COUNTS,
@@ -29,6 +28,7 @@ from refinery.lab.topics import TOPICS, WHEN_TEST, WHEN_TRAIN, WHO_TEST, WHO_TRA
 from refinery.models import open_model
 from refinery.models.interface import Reply, Sampling
 from refinery.models.settings import ModelSpec
+from tests.tools.mix import LOOSE_PROMPTS, REGISTER_PROMPT, conversation
 
 WORD = "(?:[bdfgklmnprstvz][aeiou]){2,4}"
 

@@ -10,7 +10,8 @@ pytest.importorskip("transformers")
 from safetensors.torch import load_file
 from transformers import AutoTokenizer
 
-from refinery.lab import BASE, train_base
+from refinery.lab import BASE
+from tests.tools import train_base
 
 
 def settings(size, out, **changed):

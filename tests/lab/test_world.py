@@ -10,11 +10,11 @@ import pytest
 
 from refinery.lab import BASE, CALIBRATION, DOMAINS, PROMPTS, SKILLS, items, source_rows
 from refinery.lab.domains import answer_words, rule
-from refinery.lab.mix import conversation
 from refinery.lab.prompts import fill
 from refinery.lab.skills import fact_table, is_test_sum, kind_table
 from refinery.lab.topics import TOPICS, questions
 from refinery.lab.words import SYLLABLES
+from tests.tools.mix import conversation
 
 ALL = DOMAINS + CALIBRATION
 BENCHMARKS = [f"lab_{d}{kind}" for d in ALL for kind in ("", "_unseen")] + [f"lab_{s}" for s in SKILLS]

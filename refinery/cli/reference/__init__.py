@@ -75,36 +75,20 @@ MADE = "<!-- Made by `make generate`; what is written here is lost. -->"
 
 def markdown() -> str:
     """The whole reference, the same every time."""
-    body = [line for _, heading, blocks in _chapters() for line in (f"## {heading}", "", *blocks)]
-    headings = [line for line in _list_headings(body) if re.match(r"#{2,3} ", line)]
+    body = [line for _, heading, blocks in list_chapters() for line in (f"## {heading}", "", *blocks)]
+    headings = [line for line in list_headings(body) if re.match(r"#{2,3} ", line)]
     contents = []
     for line in headings:
         marks, _, title = line.partition(" ")
         contents.append(f"{'  ' * (len(marks) - 2)}- [{title}](#{anchor(title)})")
-    return _join(["# Reference", "", MADE, "", INTRODUCTION, "", *contents, "", *body])
+    return join_lines(["# Reference", "", MADE, "", INTRODUCTION, "", *contents, "", *body])
 
 
-def format_pages() -> dict[str, str]:
-    """Map file names to the chapters and their index. They lie one folder below the pages that they link to."""
-    pages, contents = {}, []
-    for name, heading, blocks in _chapters():
-        titles = [line[4:] for line in _list_headings(blocks) if line.startswith("### ")]
-        links = ", ".join(f"[{title}]({name}.md#{anchor(title)})" for title in titles)
-        contents += [f"## [{heading}]({name}.md)", "", links, ""]
-        raised = [line[1:] if line.removeprefix("### ") in titles and line[0] == "#" else line for line in blocks]
-        pages[f"{name}.md"] = _link_upwards(_join([f"# {heading}", "", MADE, "", *raised]))
-    return {"README.md": _join(["# Reference", "", MADE, "", _link_upwards(INTRODUCTION), "", *contents]), **pages}
-
-
-def _link_upwards(text: str) -> str:
-    return re.sub(r"\]\((?=[\w./]+\.(?:md|json)[#)])", "](../", text)
-
-
-def _join(lines: Iterable[str]) -> str:
+def join_lines(lines: Iterable[str]) -> str:
     return re.sub(r"\n{3,}", "\n\n", "\n".join(lines)).rstrip() + "\n"
 
 
-def _chapters() -> Iterator[tuple[str, str, list[str]]]:
+def list_chapters() -> Iterator[tuple[str, str, list[str]]]:
     """Yield (page's name, heading, lines)."""
     yield "spec", "Sections of a spec", [line for heading, model in PARTS for line in _section(heading, model)]
     operations = catalog.names(catalog.OPS)
@@ -119,7 +103,7 @@ def _chapters() -> Iterator[tuple[str, str, list[str]]]:
     yield "hooks", "Hooks", _hooks()
 
 
-def _list_headings(lines: Iterable[str]) -> list[str]:
+def list_headings(lines: Iterable[str]) -> list[str]:
     text = "\n".join(lines)
     return [text[start:end].rstrip() for _, start, end in read_blocks(text, "heading")]
 

@@ -1,6 +1,6 @@
 """Measure a base model: can it use an answer it is given, and what does it know by itself?
 
-    python -m refinery.lab.accept [--model lab-small] [--record]
+    python -m tests.tools.accept [--model lab-small] [--record]
 
 Prints, greedily decoded, the share of unseen answer words that come back from each lab prompt on
 each domain, each domain's accuracy without a reference, and the accuracy of each general skill.

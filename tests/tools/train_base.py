@@ -1,7 +1,7 @@
 """Train a base model of the lab once.
 
-    python -m refinery.lab.train_base --out refinery/lab/base
-    python -m refinery.lab.train_base --size small --out refinery/lab/small
+    python -m tests.tools.train_base --out refinery/lab/base
+    python -m tests.tools.train_base --size small --out refinery/lab/small
 
 The middle size starts from nothing and takes about a quarter of an hour on two cores; the others start
 as the shipped middle one, cut or grown, and go on with the data that come after its. The script writes a
@@ -24,9 +24,9 @@ from torch.nn.functional import cross_entropy
 from transformers import GenerationConfig, LlamaConfig, LlamaForCausalLM, PreTrainedTokenizerFast
 
 from refinery.lab import BASE
-from refinery.lab.grow import cut, grown
-from refinery.lab.mix import conversation
-from refinery.lab.tokenizer import ASSISTANT, BOS, END, PAD, SPECIAL, USER, train_tokenizer
+from tests.tools.grow import cut, grown
+from tests.tools.mix import conversation
+from tests.tools.tokenizer import ASSISTANT, BOS, END, PAD, SPECIAL, USER, train_tokenizer
 
 LONGEST = 500
 IGNORED = -100

@@ -11,8 +11,8 @@ from random import Random
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import PreTrainedTokenizerFast
 
-from refinery.lab.mix import conversation
 from refinery.lab.words import CONSONANTS, SYLLABLES, VOWELS
+from tests.tools.mix import conversation
 
 PAD, BOS, USER, ASSISTANT, END = SPECIAL = ("<|pad|>", "<|bos|>", "<|user|>", "<|assistant|>", "<|end|>")
 SPACE = "Ġ"  # how byte-level BPE writes a space
