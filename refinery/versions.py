@@ -22,7 +22,7 @@ LIBRARIES = (
 
 EXTRAS = {
     **dict.fromkeys(("torch", "transformers", "tokenizers", "safetensors", "trl", "peft", "accelerate"), "train"),
-    **dict.fromkeys(("lm_eval", "scipy", "matplotlib"), "eval"),
+    **dict.fromkeys(("lm_eval", "matplotlib"), "eval"),
     **dict.fromkeys(("sentence_transformers", "faiss"), "embed"),
     **dict.fromkeys(("sklearn", "sacrebleu"), "diagnose"),
     **dict.fromkeys(("math_verify", "regex"), "checks"),

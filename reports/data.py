@@ -19,7 +19,7 @@ from refinery.store.history import RowShown, list_dropped, sample_rows
 from refinery.store.store import Row, Store
 from reports.blocks import Explorer
 
-if TYPE_CHECKING:  # needs scipy, which a refine-only run does not require
+if TYPE_CHECKING:  # scipy.stats is slow to import
     from evals.compare.stages import Matrix
 
 VALIDATION = "heldout_validation"

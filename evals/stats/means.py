@@ -123,10 +123,8 @@ def wilson(successes: float, n: int, confidence: float = 0.95) -> tuple[float, f
     """Wilson's score interval of a proportion: inside [0, 1], and with a width even at 0 or n successes."""
     if n == 0:
         return math.nan, math.nan
-    z, p = quantile_z(confidence), successes / n
-    centre = (p + z * z / (2 * n)) / (1 + z * z / n)
-    half = z / (1 + z * z / n) * math.sqrt(p * (1 - p) / n + z * z / (4 * n * n))
-    return max(0.0, min(centre - half, p)), min(1.0, max(centre + half, p))
+    low, high = distributions.binomtest(round(successes), n).proportion_ci(confidence, method="wilson")
+    return float(low), float(high)
 
 
 def t_mean(values: Sequence[float] | np.ndarray, confidence: float = 0.95) -> Mean:

@@ -34,7 +34,7 @@ from reports import numbers as table
 from reports.data import RAW, Swept
 from reports.versions import StepVersion, compare_points, find_last_step, measure_versions
 
-if TYPE_CHECKING:  # needs scipy
+if TYPE_CHECKING:  # scipy.stats is slow to import
     from refinery.pipeline.attribute import Attribution
 
 WIDTH = 80

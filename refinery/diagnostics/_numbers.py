@@ -17,7 +17,6 @@ Meanings = dict[str, tuple[str, str]]
 BINS = 20
 PERMUTATIONS = 1000
 
-_T_975 = (math.nan, 12.706205, 4.302653, 3.182446, 2.776445, 2.570582, 2.446912, 2.364624, 2.306004)
 _Z = 1.959963985
 
 
@@ -64,20 +63,15 @@ def mean_interval(values: np.ndarray) -> Interval:
 
 
 def t_975(df: int) -> float:
-    """The 97.5% quantile of Student's t, to 1e-3 (tabulated to 8 degrees of freedom, then by Cornish and Fisher)."""
-    if df < len(_T_975):
-        return _T_975[df]
-    z = _Z
-    return (
-        z
-        + (z**3 + z) / (4 * df)
-        + (5 * z**5 + 16 * z**3 + 3 * z) / (96 * df**2)
-        + (3 * z**7 + 19 * z**5 + 17 * z**3 - 15 * z) / (384 * df**3)
-    )
+    """The 97.5% quantile of Student's t."""
+    from scipy.special import stdtrit  # commands that measure nothing start without it
+
+    return float(stdtrit(df, 0.975))
 
 
 def wilson(count: float, n: int) -> Interval:
     """95% interval of a share (Wilson 1927); none for no rows. `count` may hold halves."""
+    # written out, since importing scipy.stats or statsmodels would delay the first screen of `diagnose` by a second
     if not n:
         return None, None
     share, z2 = count / n, _Z * _Z

@@ -193,7 +193,7 @@ def pick_before_and_after(
 ) -> list[Example]:
     """Return a domain item that the base failed, an item that the control lost and the model saved, and one that the
     model lost; each from the first of the given skills that has one. `arms`: the base, any control, and the model."""
-    from evals.compare.task_verdict import select_task  # needs scipy, which a refine-only run does not require
+    from evals.compare.task_verdict import select_task  # scipy.stats is slow to import
 
     shown = {name: Shown(runs[0]["fingerprint"], 0) for name, runs in arms.items()}
     control, model = list(arms)[-2:]

@@ -44,7 +44,7 @@ def _tabulate_fields(data: ReportData, benchmark: str) -> Table | None:
 
 
 def _format_share(right: int, total: int) -> str:
-    from evals.stats import wilson  # needs scipy, which a refine-only run does not require
+    from evals.stats import wilson  # scipy.stats is slow to import
 
     low, high = wilson(right, total)
     return f"{right / total:.0%} [{100 * low:.0f}, {100 * high:.0f}]"

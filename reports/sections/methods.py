@@ -15,7 +15,7 @@ from reports.formats.terminal import in_order
 from reports.sections.cost import seconds_of, time_step
 from reports.sections.pareto import show_tradeoff
 
-if TYPE_CHECKING:  # needs scipy, which a refine-only run does not require
+if TYPE_CHECKING:  # scipy.stats is slow to import
     from evals.compare.arms import ArmDifference
 
 REWRITING = ("rewrite", "self_first")

@@ -95,7 +95,7 @@ def _apart(lower: Measured, upper: Measured) -> bool:
 
 def seed_changes(data: ReportData, method: str) -> list[tuple[float, float]]:
     """(domain, general) change against the base of each single seed: unweighted means over benchmarks."""
-    from evals.compare.task_verdict import select_task  # needs scipy, which a refine-only run does not require
+    from evals.compare.task_verdict import select_task  # scipy.stats is slow to import
 
     found: list[list[float]] = []
     for kind in ("domain", "general"):

@@ -35,7 +35,7 @@ def render(data: ReportData) -> list[Block]:
 
 def _chart_skills(data: ReportData, closing: Closing) -> Figure | Table:
     """The chart has the table's accuracies, with an interval for each score."""
-    from evals.compare.verdict import group_skills  # needs scipy, which a refine-only run does not require
+    from evals.compare.verdict import group_skills  # scipy.stats is slow to import
 
     verdict, table = closing.verdict, tabulate_verdict(closing.verdict, closing.control)
     skills, rows = group_skills([panel for panel in data.panels if panel.kind == "general"]), []

@@ -96,6 +96,6 @@ def test_empty_and_single():
     assert rows["words_refined_mean"]["value"] == 2 and rows["words_refined_mean"]["low"] is None
 
 
-@pytest.mark.parametrize("df", [1, 2, 4, 8, 9, 10, 29, 1999])
-def test_t_quantile(df):
-    assert t_975(df) == pytest.approx(stats.t.ppf(0.975, df), abs=1e-3)
+@pytest.mark.parametrize("df, tabulated", [(1, 12.706), (2, 4.303), (4, 2.776), (10, 2.228), (29, 2.045), (120, 1.980)])
+def test_t_quantile(df, tabulated):
+    assert t_975(df) == pytest.approx(tabulated, abs=5e-4)

@@ -111,10 +111,10 @@ def test_mistakes_are_one_line(ran, tmp_path, monkeypatch):
 def test_importing_it_loads_nothing():
     code = """import sys, refinery
 print(len([m for m in sys.modules if m.startswith('refinery')]), *dir(refinery))
-sys.modules["scipy"] = None
-refinery.compare"""
+sys.modules["torch"] = None
+refinery.AnchorCallback"""
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
     out = done.stdout.split()
     assert int(out[0]) < 8 and set(refinery.__all__) <= set(out)
-    missing = f"refinery.compare needs scipy, which is not installed: {install_command('eval')}"
+    missing = f"refinery.AnchorCallback needs torch, which is not installed: {install_command('train')}"
     assert done.stderr.splitlines()[-1] == f"refinery.versions.NotInstalled: {missing}"

@@ -330,16 +330,16 @@ def test_a_run_without_training_has_a_report(refined_only: SimpleNamespace, tmp_
 
 
 @pytest.mark.slow
-def test_a_run_without_training_needs_neither_scipy_nor_matplotlib(
+def test_a_run_without_training_needs_neither_scipy_stats_nor_matplotlib(
     refined_only: SimpleNamespace, tmp_path: Path
 ) -> None:
-    """Both come with extras that refining does without."""
+    """One is slow to import, and the other comes with an extra that refining does without."""
     spec = tmp_path / "spec.pickle"
     spec.write_bytes(pickle.dumps(refined_only.spec))
     code = f"""
 import pickle, sys
 from pathlib import Path
-sys.modules.update(dict.fromkeys(("scipy", "matplotlib", "torch", "transformers", "pyarrow", "lm_eval")))
+sys.modules.update(dict.fromkeys(("scipy.stats", "matplotlib", "torch", "transformers", "pyarrow", "lm_eval")))
 from refinery.store import Store
 from reports import report
 from reports.charts import svg
