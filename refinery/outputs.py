@@ -4,13 +4,11 @@ The digest of each output is recorded in the hidden folder RECORDS beside it. So
 file, which it replaces, from one that was edited or is somebody else's.
 """
 
-import fcntl
 import logging
-import os
 import shutil
 import stat
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
@@ -57,22 +55,19 @@ def _working_beside(path: Path) -> Iterator[Path]:
     """Yield an empty folder, which is locked while it is in use. So those that a kill has left can be removed."""
     prefix = f".writing-{digest(path.name, 8)}-"
     for left in path.parent.glob(f"{prefix}*"):
-        with suppress(OSError), _locked(left):
+        with suppress(OSError), _lock_folder(left):
             shutil.rmtree(left)
-    with TemporaryDirectory(dir=path.parent, prefix=prefix) as folder, ExitStack() as stack:
+    # another writer of this path may find the folder unlocked at the end, and remove it too
+    with TemporaryDirectory(dir=path.parent, prefix=prefix, ignore_cleanup_errors=True) as folder, ExitStack() as stack:
         with suppress(OSError):  # a file system without locks, where nothing is removed either
-            stack.enter_context(_locked(Path(folder)))
+            stack.enter_context(_lock_folder(Path(folder)))
         yield Path(folder)
 
 
-@contextmanager
-def _locked(folder: Path) -> Iterator[None]:
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        yield
-    finally:
-        os.close(descriptor)
+def _lock_folder(folder: Path) -> AbstractContextManager[object]:
+    from filelock import FileLock  # commands that write nothing start without it
+
+    return FileLock(folder / ".lock", blocking=False, fallback_to_soft=False)
 
 
 def refuse_unwritable(path: Path, cure: str) -> None:

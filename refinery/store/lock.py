@@ -1,6 +1,5 @@
 """One run per store: an advisory lock next to the database, released by the kernel however the process ends."""
 
-import fcntl
 import json
 import os
 from collections.abc import Iterator
@@ -19,26 +18,26 @@ def exclusive(path: Path, what: str) -> Iterator[None]:
     The file is never removed, since two processes could then lock different files of the same name. Its content is only
     for the error message. kill -9 releases the lock.
     """
+    from filelock import FileLock, Timeout  # commands that only read start without it
+
     try:
-        descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
+        # a soft lock would outlast kill -9
+        lock = FileLock(path, blocking=False, fallback_to_soft=False, on_acquired=_record_holder).acquire()
+    except Timeout:
+        held = last_holder(path)
+        who = f" (pid {held['pid']}, started {held['started']})" if held else ""
+        raise UserError(f"{what} is in use by another run{who}; wait for it or stop it") from None
     except OSError as error:
-        raise UserError(f"{path}: cannot make the lock file ({error.strerror})") from error
-    try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            held = last_holder(path)
-            who = f" (pid {held['pid']}, started {held['started']})" if held else ""
-            raise UserError(f"{what} is in use by another run{who}; wait for it or stop it") from None
-        except OSError as error:
-            raise UserError(f"{path}: no locks on this file system ({error.strerror}); move {what}") from error
-        started = datetime.now(UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
-        with suppress(OSError):  # a full disk is reported by the first write that matters
-            os.ftruncate(descriptor, 0)
-            os.pwrite(descriptor, json.dumps({"pid": os.getpid(), "started": started}).encode(), 0)
+        raise UserError(f"{path}: cannot be locked ({error.strerror}); move {what}") from error
+    with lock:
         yield
-    finally:
-        os.close(descriptor)
+
+
+def _record_holder(descriptor: int) -> None:
+    started = datetime.now(UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
+    with suppress(OSError):  # a full disk is reported by the first write that matters
+        os.ftruncate(descriptor, 0)
+        os.pwrite(descriptor, json.dumps({"pid": os.getpid(), "started": started}).encode(), 0)
 
 
 def last_holder(path: Path) -> dict[str, Any] | None:

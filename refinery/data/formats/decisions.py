@@ -1,7 +1,6 @@
 """The file of decisions: JSON lines beside the spec. New lines go to its end, and of a row the last one counts, so a
 text that was typed is never overwritten."""
 
-import fcntl
 import os
 import stat
 from collections.abc import Callable, Iterator, Sequence
@@ -13,6 +12,7 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
 
 from refinery.errors import UserError
+from refinery.outputs import RECORDS
 from refinery.records import DECISIONS_SUFFIX
 
 Kind = Literal["accept", "keep", "edit", "drop"]
@@ -131,14 +131,12 @@ def remove_decisions(path: Path, is_meant: Callable[[Decision], bool]) -> list[D
 
 @contextmanager
 def _locked(path: Path) -> Iterator[None]:
-    """The lock is the folder's, since each change replaces the file."""
+    """The lock has a file of its own, since each change replaces the file of decisions."""
+    from filelock import FileLock  # commands that only read decisions start without it
+
     try:
-        folder = os.open(path.parent, os.O_RDONLY)
-        try:
-            fcntl.flock(folder, fcntl.LOCK_EX)
+        with FileLock(path.parent / RECORDS / f"{path.name}.lock", fallback_to_soft=False):
             yield
-        finally:
-            os.close(folder)
     except OSError as error:
         raise UserError(f"{path}: the decision cannot be saved ({error.strerror})") from None
 
