@@ -86,14 +86,15 @@ def unpacked(model: str, *, make: bool = True) -> Path | None:
             if not place.is_dir():
                 shutil.rmtree(half, ignore_errors=True)  # left by a killed process
                 half.mkdir()
-                _unpack(file, half)
-                half.replace(place)
+                try:
+                    _unpack(file, half)
+                    half.replace(place)
+                finally:
+                    shutil.rmtree(half, ignore_errors=True)
     except UserError as error:
         raise UserError(f"model {model}: {error}") from error
     except OSError as error:
         raise UserError(f"model {model}: it cannot be unpacked in {place.parent}: {one_line(error)}") from error
-    finally:
-        shutil.rmtree(half, ignore_errors=True)
     return place
 
 
