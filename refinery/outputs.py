@@ -5,6 +5,7 @@ file, which it replaces, from one that was edited or is somebody else's.
 """
 
 import logging
+import os
 import shutil
 import stat
 from collections.abc import Iterator

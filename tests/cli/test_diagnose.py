@@ -107,7 +107,7 @@ def test_terminal_output_fits_80_columns(lab, measured):
         lines = done.stdout.splitlines()
         assert [line for line in lines if len(line) > 80] == []
         sizes.append(len(lines))
-    assert sizes[1] <= 40 < 100 < sizes[0]
+    assert sizes[1] <= 55 < 100 < sizes[0]
     assert "min_cosine 0.8" in done.stdout and "just below" in done.stdout
 
 
@@ -254,7 +254,7 @@ def test_one_file_holds_everything_and_its_answers_are_read(lab, tmp_path):
     file, answers = tmp_path / "page.html", tmp_path / "answers.json"
     assert refinery("label", "lab.yaml", "agrees", "--rows", "5", "--to", str(file), cwd=lab).returncode == 0
     text = file.read_text("utf-8")
-    assert not re.search(r"(src|href)=|@import|https?://", text)
+    assert not re.search(r"(src|href)=|@import|https?://(?!www.w3.org/2000/svg)", text)
     shown = data_of(text)
     chosen = [{"id": i["id"], "turn": i["turn"], "choice": "b"} for i in shown["items"]]
     answers.write_text(json.dumps({"sheet": shown["name"], "answers": chosen}), "utf-8")

@@ -20,7 +20,7 @@ def made(tmp_path_factory):
 def ran(made, tmp_path, monkeypatch):
     shutil.copytree(made, tmp_path, dirs_exist_ok=True)
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("reports.versions.Encoder", lambda name: None)  # test_versions.py has the cosines
+    monkeypatch.setattr("reports.versions.add_cosines", lambda compared, *_: compared)  # test_versions.py has them
     return tmp_path
 
 

@@ -258,4 +258,5 @@ def test_diff_and_diagnose_lead_with_a_prompt_that_spoils_the_answers() -> None:
     assert changes == [("doubtful", 1), ("grade", pytest.approx(-0.8))]
     assert re.search(r"change +n\s+in doubt .*\s+judges' grade", call("diff", "bus.yaml").out)
     lines = call("diagnose", "bus.yaml").out.splitlines()
-    assert re.match(r"! answers that their judges failed +1\.00", lines[3]) and "No measure is flagged" not in lines
+    first_flag = next(line for line in lines if line.startswith("!"))
+    assert re.match(r"! answers that their judges failed +1\.00", first_flag) and "No measure is flagged" not in lines

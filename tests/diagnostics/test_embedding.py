@@ -82,7 +82,7 @@ def test_mmd_equals_the_double_loop_with_the_median_distance():
 def test_mmd_p_equals_swapping_pairs_one_by_one(monkeypatch):
     raw, refined, encoder, x, y = pairs(12, 4, 0.2)
     signs = np.random.default_rng(5).choice([-1.0, 1.0], size=(200, 12))
-    monkeypatch.setattr(embedding, "exchanges", lambda n, seed, times=200: signs[:times])
+    monkeypatch.setattr(embedding, "exchanges", lambda n, seed, times=200: signs[:times, :n])
     rows = {r["name"]: r for r in embedding.measure(paired(raw, refined), encoder=encoder)}
     sigma, observed = rows["mmd2"]["detail"]["bandwidth"], rows["mmd2"]["value"]
     extreme, shifts = 0, 0

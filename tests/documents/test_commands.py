@@ -68,7 +68,8 @@ def test_refine_writes_checked_pairs_with_their_source_and_pays_again_only_for_a
             for name in ("faithful", "wordings")
             for row in history.rows(store, steps, name, history.Wanted(), 99)[1]
         }
-        assert view.row(store, steps, seen[SHOP[1]])["origin"] == source
+        origin = view.row(store, steps, seen[SHOP[1]])["origin"]
+        assert SHOP[1] in origin.pop("passage") and origin == source
         assert view.row(store, steps, seen["The shop opens at 9."])["origin"]["support"] == SHOP[0]
 
         asked.clear()
