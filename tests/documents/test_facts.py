@@ -1,6 +1,7 @@
 """A passage states what its document shows: nothing that was withdrawn, and nothing is lost without a word."""
 
 import os
+import re
 import sys
 import zipfile
 from pathlib import Path
@@ -77,17 +78,21 @@ def write_open_document():
     styles = (
         f"<office:automatic-styles>{''.join(style.format(*each) for each in looks.items())}</office:automatic-styles>"
     )
+    named = styles.replace("automatic-", "").replace('"T', '"Named')
+    styles = re.sub(
+        r'name="T(40|5)"(.*?)>.*?</style:style>', r'name="T\1"\2 style:parent-style-name="Named\1"/>', styles
+    )
     content = f"{styles}<office:body><office:text>{body}</office:text></office:body>"
     parts = {"content.xml": f"<office:document-content {spaces}>{content}</office:document-content>"}
+    parts["styles.xml"] = f"<office:document-styles {spaces}>{named}</office:document-styles>"
     pack("fee.odt", {"mimetype": "application/vnd.oasis.opendocument.text"} | parts)
     return "fee.odt"
 
 
-def write_book():
+def write_book(body='<p>The fee is <del>40</del>55 euros for 10<sup>5</sup> cells.</p><p hidden="">It was free.</p>'):
     space = "urn:oasis:names:tc:opendocument:xmlns:container"
     root = '<rootfiles><rootfile full-path="b.opf" media-type="application/oebps-package+xml"/></rootfiles>'
     item = '<manifest><item id="a" href="a.xhtml" media-type="application/xhtml+xml"/></manifest>'
-    body = '<p>The fee is <del>40</del>55 euros for 10<sup>5</sup> cells.</p><p hidden="">It was free.</p>'
     parts = {
         "mimetype": "application/epub+zip",
         "META-INF/container.xml": f'<container xmlns="{space}">{root}</container>',
@@ -132,6 +137,12 @@ def test_a_footnote_stays_with_its_sentence(name, text):
     assert cars == ("a > Cars", "Park here.")
 
 
+def test_so_does_one_in_a_book():
+    marks = [f'<a href="{place}" role="doc-noteref">1</a>' for place in ("#n", "b.xhtml#n")]
+    body = '<p>It costs 5{} or 6{}.</p><aside id="n"><p>Or less.</p></aside>'.format(*marks)
+    assert [text for _, text in read(write_book(body))] == ["It costs 5 (Or less.) or 6 (1)."]
+
+
 def test_an_included_file_is_named_and_not_read():
     Path("other.txt").write_text("Private words.")
     cause, passage = read_text("a.rst", "It is open.\n\n.. include:: other.txt\n")
@@ -144,6 +155,8 @@ def test_word_keeps_equations_list_numbers_line_breaks_and_merged_cells_but_not_
     document.add_paragraph("Steps 1", "toc 1")
     document.add_heading("Steps")
     document.add_paragraph("Close it.", "List Number")
+    inner = document.add_paragraph("By hand.", "List Bullet")._p.get_or_add_pPr().get_or_add_numPr()
+    inner.get_or_add_ilvl().val, inner.get_or_add_numId().val = 1, 1
     math = '<m:oMath xmlns:m="http://schemas.openxmlformats.org/officeDocument/2006/math"><m:r><m:t>Q=3</m:t></m:r>'
     document.add_paragraph("Wait.\nThen set ")._p.append(parse_xml(math + "</m:oMath>"))
     document.add_paragraph("Open it.", "List Number")
@@ -154,7 +167,7 @@ def test_word_keeps_equations_list_numbers_line_breaks_and_merged_cells_but_not_
         table.cell(*place).text = text
     document.save("a.docx")
     assert read("a.docx")[0][1].split("\n\n") == [
-        *("1. Close it.", "Wait.\nThen set Q=3", "2. Open it."),
+        *("1. Close it.\n   - By hand.", "Wait.\nThen set Q=3", "2. Open it."),
         "| Day | A | B |\n| --- | --- | --- |\n| Mon | 9 | 9 |\n| Mon |  | 7 |",
     ]
 

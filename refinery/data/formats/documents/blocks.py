@@ -19,7 +19,7 @@ _UNREAD = "refinery-unread"
 _NO_CONTENT = (
     "//head|//script|//style|//template|//noscript|//svg|//nav|//button|//select|//iframe|//*[@hidden]"
     "|//footer[not(ancestor::article or ancestor::blockquote)]|//*[@role='navigation' or @aria-hidden='true']"
-    "|//s|//strike|//del"
+    "|//s|//strike|//del|//semantics[annotation]/*[not(self::annotation)]"  # a formula is there as TeX too
 )
 WITHDRAWN = re.compile(r"display: *none|visibility: *hidden|line-through", re.IGNORECASE)
 _NOTES = "//*[contains(@class, 'footnote') or @role='doc-footnote' or @role='doc-endnotes']/descendant-or-self::*[@id]"

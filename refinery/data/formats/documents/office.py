@@ -31,7 +31,7 @@ MEDIA_TYPES = {
 TEXT_PARTS = (".xml", ".rels", ".opf", ".ncx", ".xhtml", ".html", ".htm", "mimetype")
 """Of an archive. Pictures, fonts and embedded files are not even unpacked."""
 CODE_STYLES = ("source code", "code", "html preformatted")
-TITLE, CODE, BREAK = "⟪title⟫", "⟪code⟫", "⟪break⟫"
+TITLE, CODE, BREAK, INNER = "⟪title⟫", "⟪code⟫", "⟪break⟫", "⟪inner⟫"
 W = "{http://schemas.openxmlformats.org/wordprocessingml/2006/main}"
 SLIDE = "{http://schemas.openxmlformats.org/presentationml/2006/main}"
 DRAWING = "{http://schemas.openxmlformats.org/drawingml/2006/main}"
@@ -68,6 +68,8 @@ def _replace_marks(html: str) -> str:
         return f"<pre>{escape(chr(10).join(texts))}</pre>"
 
     html = re.sub(rf"(?:<p>{CODE}[0-9a-f]*</p>\s*)+", format_code, html)
+    # An inner list with a numbering of its own comes after its outer one, not in it.
+    html = re.sub(rf"(?s)(</[uo]l>)\s*(<([uo]l)[^>]*>\s*<li>{INNER}.*?</\3>)", r"\2\1", html).replace(INNER, "")
     return html.replace(f"<h1>{TITLE}", "<h1 class=title>").replace(TITLE, "").replace(BREAK, "<br>")
 
 
@@ -90,7 +92,7 @@ def _repack(path: Path) -> bytes:
     rewrites: dict[str, Callable[[Any], None]] = {
         r"word/document\d*\.xml": lambda root: _rewrite_word(root, parse("word/styles.xml")),
         r"ppt/slides/[^/]+\.xml": _rewrite_slide,
-        r"content\.xml": _rewrite_open_document,
+        r"content\.xml": lambda root: _rewrite_open_document(root, parse("styles.xml")),
         r".*\.x?html?": _rewrite_chapter,
     }
     packed = BytesIO()
@@ -128,8 +130,9 @@ def _rewrite_word(root: Any, styles: Any) -> None:
             paragraph.clear()
         elif _is_code(paragraph, style, runs):
             _mark_code(paragraph, runs)
-        elif style == "title" and (text := paragraph.find(f".//{W}t")) is not None:
-            text.text = TITLE + (text.text or "")
+        elif (text := paragraph.find(f".//{W}t")) is not None:
+            is_inner = _get_value(paragraph, "pPr/numPr/ilvl", "0") != "0"
+            text.text = TITLE * (style == "title") + INNER * is_inner + (text.text or "")
     for each in list(root.iter(f"{W}br")):
         if each.get(f"{W}type", "textWrapping") == "textWrapping":
             each.getparent().replace(each, _make_text(each, BREAK))
@@ -191,14 +194,20 @@ def _rewrite_slide(root: Any) -> None:
         text = look.getparent().find(f"{DRAWING}t")
         if text is None:
             continue
-        if look.attrib.pop("strike", "noStrike") != "noStrike":
+        if look.get("strike", "noStrike") != "noStrike":
             text.text = ""
-        elif re.match("[1-9]", look.attrib.pop("baseline", "")):
+        elif re.match("[1-9]", look.get("baseline", "")):
             text.text = f"^{text.text or ''}"
+        look.clear()  # xberg would write bold type as Markdown does
 
 
-def _rewrite_open_document(root: Any) -> None:
-    looks = {each.getparent().get(f"{OPEN_STYLE}name"): each for each in root.iter(f"{OPEN_STYLE}text-properties")}
+def _rewrite_open_document(root: Any, styles: Any) -> None:
+    looks: dict[str, dict[str, str]] = {}
+    for style in (*styles.iter(f"{OPEN_STYLE}style"), *root.iter(f"{OPEN_STYLE}style")):
+        look = dict(looks.get(style.get(f"{OPEN_STYLE}parent-style-name", ""), {}))
+        for own in style.iter(f"{OPEN_STYLE}text-properties"):
+            look.update(own.attrib)
+        looks[style.get(f"{OPEN_STYLE}name")] = look
     for element in list(root.iter(f"{OPEN_TEXT}span", f"{OPEN_TEXT}p")):
         look = looks.get(element.get(f"{OPEN_TEXT}style-name", ""), {})
         if (
@@ -214,3 +223,14 @@ def _rewrite_chapter(root: Any) -> None:
     for element in root.xpath("//*[@hidden or @style]"):
         if "hidden" in element.attrib or WITHDRAWN.search(element.get("style", "")):
             element.clear(keep_tail=True)
+    notes = {f"#{each.get('id')}": each for each in root.xpath("//*[@id]")}
+    for mark in root.xpath("//*[@*[local-name()='type']='noteref' or @role='doc-noteref']"):
+        note = notes.pop(mark.get("href"), None)  # one in another chapter keeps its mark
+        if note is not None:
+            for back in note.xpath(".//*[@role='doc-backlink']"):
+                back.clear(keep_tail=True)
+        text = " ".join("".join((mark if note is None else note).itertext()).split())
+        mark.clear(keep_tail=True)
+        mark.text = f" ({text})"
+        if note is not None:
+            note.clear(keep_tail=True)
