@@ -10,7 +10,7 @@ let isSaving = false;
 const undoable = []; // when this page's decisions were saved
 const drafts = new Map(); // what was typed, by row: leaving the editor or undoing loses none of it
 const unsaved = new Set();
-addEventListener("beforeunload", (event) => unsaved.size && event.preventDefault());
+const askFirst = (event) => event.preventDefault();
 
 const reviewAsked = () => ({ run: at.run, kind: at.kind, search: at.search, within: at.within });
 const isEditing = () => Boolean($("#review textarea"));
@@ -100,6 +100,7 @@ function edit(row) {
     oninput: ({ target }) => {
       drafts.set(row.id, Object.assign(texts, { [place]: target.value }));
       unsaved.add(row.id);
+      addEventListener("beforeunload", askFirst);
     },
   }));
   const save = () => decide(row, { decision: "edit", texts });
@@ -145,6 +146,7 @@ const decide = (row, sent) => saving(async () => {
   const next = reviewList.neighbour();
   const saved = await send("decide", reviewAsked(), { ...sent, id: row.id, seen: row.seen });
   unsaved.delete(row.id);
+  if (!unsaved.size) removeEventListener("beforeunload", askFirst);
   undoable.push(saved.at);
   report("Saved. U undoes it.");
   note({ id: next }, true);
