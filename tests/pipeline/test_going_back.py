@@ -37,7 +37,7 @@ def back(made, tmp_path, monkeypatch):
     """The same in a folder of the test's own."""
     shutil.copytree(made.folder, tmp_path, dirs_exist_ok=True)
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("reports.versions.Encoder", lambda name: None)  # `diff` would load one
+    monkeypatch.setattr("reports.versions.add_cosines", lambda compared, *_: compared)  # `diff` would load one
     return replace(made, folder=tmp_path)
 
 
