@@ -86,7 +86,9 @@ class Reader:
             pipe = subprocess.PIPE
             self._process = subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, text=True)
         assert self._process.stdin and self._process.stdout
-        print(json.dumps([str(file), limits.PROSE_BYTES, limits.PROSE_SECONDS]), file=self._process.stdin, flush=True)
+        request = json.dumps([str(file), limits.PROSE_BYTES, limits.PROSE_SECONDS])
+        with suppress(BrokenPipeError):  # then no reply comes
+            print(request, file=self._process.stdin, flush=True)
         reply = self._process.stdout.readline()
         if not reply.endswith("\n"):
             self._stop()
