@@ -118,5 +118,7 @@ def test_refine_keeps_corrections_and_refuses_a_foreign_file_before_it_asks(ran:
         assert call(*refine).code == 0
         refined = Path("rows_refined.jsonl").read_text()
         Path("rows_refined.jsonl").write_text("corrected")
+        assert call(*refine).code == 2 and Path("rows_refined.jsonl").read_text() == "corrected"
+        Path("rows_refined.jsonl").write_text(excerpt := refined.splitlines()[0])
         assert call(*refine).code == 0
-    assert read_all("rows_refined*") == {"rows_refined.jsonl": refined, "rows_refined.kept-1.jsonl": "corrected"}
+    assert read_all("rows_refined*") == {"rows_refined.jsonl": refined, "rows_refined.kept-1.jsonl": excerpt}

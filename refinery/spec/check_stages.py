@@ -292,6 +292,8 @@ def _report(draft: Draft) -> None:
     for number, pair in enumerate(report.comparisons):
         for side, name in enumerate(pair):
             draft.check_name(("report", "comparisons", number, side), "method", name, methods)
+    if not report.sections:  # a project's own package `reports` then stands in nobody's way
+        return
     known = catalog.names(catalog.SECTIONS)
     removed = REMOVED_SECTIONS.difference(known)  # a plug-in may take the name
     for number, section in enumerate(report.sections):
