@@ -22,6 +22,9 @@ Message = dict[str, str]
 SOURCE = "source"
 """The name of the unprocessed source rows in a spec's `from:` and `data:`."""
 
+REVIEW = "review"
+"""The operation that applies a person's decisions."""
+
 DECISIONS_SUFFIX = ".decisions.jsonl"
 """Of the file beside a spec that has a person's decisions on its rows."""
 

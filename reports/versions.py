@@ -26,6 +26,7 @@ from refinery.errors import UserError
 from refinery.graph.points import PointSteps
 from refinery.graph.row_totals import final_steps
 from refinery.models.encoder import DEFAULT, Encoder, StoredEncoder
+from refinery.ops._review.applying import EDITED
 from refinery.plan.changes import Change, list_changes
 from refinery.records import JOINED, SOURCE
 from refinery.store import history
@@ -164,7 +165,8 @@ class RowResult:
 
 def read_row_versions(old: StepVersion, new: StepVersion, row_id: str) -> RowVersions:
     paths = [history.way(side.store, side.lineage, row_id) for side in (old, new)]
-    known = next((each for path in reversed(paths) for each in reversed(path) if each.question is not None), None)
+    unedited = (each for path in reversed(paths) for each in reversed(path) if each.reason != EDITED)
+    known = next((each for each in unedited if each.question is not None), None)
     question, reference = (known.question or "", known.reference or "") if known else ("", "")
     results = (
         replace(_result(path), doubt=read_doubt(side.store, side.step["fingerprint"], path)) if path else None
@@ -177,6 +179,8 @@ def _result(path: list[history.Shown]) -> RowResult:
     if path[-1].reason == JOINED:  # an earlier turn, which has gone back into its dialogue
         path = path[:-1]
     last = path[-1]
+    if last.reason == EDITED:  # its text is its reference too
+        return RowResult("edited in review", last.response, None)
     rejecting = next((each for each in reversed(path) if each.is_rejected), None)
     if rejecting is None or last.action not in ("fell_back", "dropped"):
         return RowResult("refined" if last.response != last.reference else "unchanged", last.response, None)

@@ -8,8 +8,8 @@ from typing import Any
 from refinery.checks.faithfulness import Checked, Doubt, Texts, check_rules
 from refinery.diagnostics._pairs import Pair, Pairs
 from refinery.graph.row_totals import origins
-from refinery.ops._review.applying import OP, REASONS
-from refinery.records import digest
+from refinery.ops._review.applying import REASONS
+from refinery.records import REVIEW, digest
 from refinery.store.history import Shown
 from refinery.store.outcomes import outcome
 from refinery.store.store import Store
@@ -58,7 +58,7 @@ def read_row_verdicts(store: Store, step: str, pairs: Sequence[Pair]) -> Verdict
     verdicts, delivered = Verdicts(), {pair.id: pair.refined for pair in pairs}
     for fingerprint in reversed(origins(store, step).chain):
         op = (store.step(fingerprint) or {}).get("op")
-        if op == OP:  # no check doubts a person's text
+        if op == REVIEW:  # no check doubts a person's text
             rows = store.picked("outcomes", "example_id", list(delivered), "step = ?", fingerprint)
             decided = {row["example_id"] for row in rows if row["reason"] in REASONS}
             verdicts.checked |= decided

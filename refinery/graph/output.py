@@ -6,7 +6,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from refinery.data.export import about, export
-from refinery.records import UNFINISHED
+from refinery.records import REVIEW, UNFINISHED
 from refinery.spec.spec import Point, list_steps_behind, unread_steps
 from refinery.store.bucket import Bucket
 from refinery.store.relay import PARTS, collect_left
@@ -32,7 +32,7 @@ def write(bucket: Bucket, store: Store, point: Point, fingerprints: Mapping[str,
     """Write the files whose rows have changed. Yields a line for each step."""
     for step in unread_steps(point.spec) or point.spec.all_sources:
         node, fingerprint = point.spec.graph.get(step), fingerprints[step]
-        stem = node.upstream[0] if node and node.op == "review" else step  # a review renews the same file
+        stem = node.upstream[0] if node and node.op == REVIEW else step  # a review renews the same file
         name = f"{point.folder}/{stem}.parquet" if point.keys else f"{stem}.parquet"
         (found,) = store.query(_CHECKSUM, [fingerprint])
         cut_off = store.query(_CUT_OFF, [fingerprint])[0]["n"]
@@ -47,7 +47,7 @@ def write(bucket: Bucket, store: Store, point: Point, fingerprints: Mapping[str,
         if not (bucket.has(mark) and bucket.has(name)):
             with TemporaryDirectory(dir=store.path.parent) as folder:
                 rows, file = (outcome for _, outcome in store.stream(fingerprint)), Path(folder, "rows.parquet")
-                ops = [each.op for each in list_steps_behind(point.spec, step) if each.op != "review"]
+                ops = [each.op for each in list_steps_behind(point.spec, step) if each.op != REVIEW]
                 pairs = ops[:1] == ["pairs"]
                 export(rows, file, "parquet", about(store, fingerprint, {fingerprint: step}), pairs=pairs)
                 bucket.remove(f"{WRITTEN}/{name}")

@@ -8,7 +8,7 @@ from refinery import models
 from refinery.errors import UserError
 from refinery.graph.steps import has_params
 from refinery.graph.stored_run import read_written, stored_spec
-from refinery.records import SOURCE, canonical
+from refinery.records import REVIEW, SOURCE, canonical
 from refinery.spec.spec import Spec, fingerprints, order, shown
 from refinery.store.graphs import StoredPoint, list_points, list_reviews, list_versions, read_graph, set_points
 from refinery.store.history import latest
@@ -60,7 +60,7 @@ def read_points(store: Store, spec: Spec | None, wanted: str = "") -> list[Point
         if is_recorded:
             steps = next((each.steps for each in list_versions(store, point.id, shown_names)), [])
         else:
-            steps = [step for step in latest(store, shown_names) if step["op"] != "review" or step["name"] in reviews]
+            steps = [step for step in latest(store, shown_names) if step["op"] != REVIEW or step["name"] in reviews]
         found.append(PointSteps(point, specs.get(point.id, spec), steps))
     return found
 

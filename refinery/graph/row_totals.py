@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from refinery.records import SOURCE
+from refinery.records import REVIEW, SOURCE
 from refinery.spec.spec import Spec, unread_steps
 from refinery.store.history import list_lineage
 from refinery.store.store import Row, Store
@@ -103,7 +103,7 @@ def fate(store: Store, step: Row) -> Fate:
     for name, n in _copies(store, step["fingerprint"], found):
         mixed[name] += n
         mixed[""] -= n
-    if joins := [each for each in found.chain if (store.step(each) or {}).get("op") in ("join_turns", "review")]:
+    if joins := [each for each in found.chain if (store.step(each) or {}).get("op") in ("join_turns", REVIEW)]:
         earlier_alone = store.query(_NEW_EARLIER_TURNS, [joins, step["fingerprint"], found.trunk])[0]["n"]
         counts["unchanged"] -= earlier_alone
         counts["refined"] += earlier_alone

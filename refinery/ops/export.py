@@ -18,7 +18,7 @@ from refinery.errors import UserError
 from refinery.ops._context import Context
 from refinery.ops._table import Table, TableParams, kept
 from refinery.ops.pairs import noting, pairs_of
-from refinery.records import Outcome, digest, file_digest
+from refinery.records import REVIEW, Outcome, digest, file_digest
 
 VERSION = 4
 
@@ -136,7 +136,7 @@ def _rows(table: Table, split: str | None) -> Iterator[Outcome]:
         return
     step = store.step(table.fingerprint)  # type: ignore[attr-defined]
     yield from (outcome for _, outcome in store.stream(step["fingerprint"], split=split))
-    if split is None and step["op"] == "review":  # it gets the train rows alone
+    if split is None and step["op"] == REVIEW:  # it gets the train rows alone
         for held_out in SPLITS[1:]:
             yield from (outcome for _, outcome in store.stream(step["upstream"][0], split=held_out))
 

@@ -44,13 +44,13 @@ def _list_outcomes(before: Table, after: Table) -> Iterator[Outcome]:
 
 def pair_rows(before: Iterable[Example], after: Iterable[Example]) -> Iterator[tuple[Example, Example | None]]:
     """`before` is read twice."""
-    named = {key for key in map(_identify, before) if key[1] is not None}
+    keys = [_identify(row) for row in before]
+    named = {key for key in keys if key[1] is not None}
     waiting: defaultdict[tuple[str, str | None], deque[Example]] = defaultdict(deque)
     for row in after:
         question, own_id = _identify(row)
         waiting[question, own_id if (question, own_id) in named else None].append(row)
-    for row in before:
-        question, own_id = _identify(row)
+    for row, (question, own_id) in zip(before, keys, strict=True):
         partners = waiting.get((question, own_id)) or waiting.get((question, None))
         yield row, partners.popleft() if partners else None
 

@@ -15,11 +15,11 @@ from pydantic import BaseModel, Field
 from refinery.data.pairs import REJECTED, rejected
 from refinery.errors import RowError, UserError
 from refinery.ops._context import Context
-from refinery.ops._review.applying import OP, overrule, read_decided
+from refinery.ops._review.applying import overrule, read_decided
 from refinery.ops._row import candidates_of
 from refinery.ops._table import Table, TableParams, changed, dropped, kept
 from refinery.params import OpParams
-from refinery.records import Example, Outcome
+from refinery.records import REVIEW, Example, Outcome
 from refinery.spec import catalog
 from refinery.store.store import Store
 
@@ -63,7 +63,7 @@ def pairs_of(store: Store, fingerprint: str, min_difference: float = 0.0) -> Ite
     """Yield each of the step's rows as a pair, or the reason why it has none. Pairs are built from the step's
     judgements; if it judges nothing, they are read from its rows, and a `min_difference` raises UserError."""
     row = store.step(fingerprint)
-    if row is not None and row["op"] == OP:
+    if row is not None and row["op"] == REVIEW:
         decided = read_decided(store, fingerprint)
         yield from overrule(pairs_of(store, row["upstream"][0], min_difference), decided, adds=False)
         return

@@ -13,6 +13,8 @@ from refinery.data.formats.decisions import Decision
 from refinery.errors import UserError
 from refinery.ops._context import Context
 from refinery.ops._review.applying import decide_rows, overrule
+from refinery.ops._review.matching import match_decisions
+from refinery.ops._review.rows import list_rows
 from refinery.ops._table import TableParams, kept
 from refinery.records import Outcome
 
@@ -35,4 +37,5 @@ async def apply_all(tables: Sequence[Any], params: Params, ctx: Context) -> Iter
         raise UserError(f"step {ctx.step}: the decisions lie beside the spec; run the spec, not its store")
     given = (outcome for _, outcome in table.store.stream(table.fingerprint, split="train"))
     undecided = (kept(outcome.example, scores=outcome.scores) for outcome in given)
-    return overrule(undecided, decide_rows(table.store, table.fingerprint, params._decisions))
+    matches = match_decisions(params._decisions, list_rows(table.store, table.fingerprint))
+    return overrule(undecided, decide_rows(table.store, table.fingerprint, matches))

@@ -12,10 +12,10 @@ from refinery.graph.run import StepProgress, StepResult, run_graph
 from refinery.graph.steps import Resolved, is_complete, resolved
 from refinery.models.local.devices import describe_device, is_out_of_memory
 from refinery.models.local.resident import keeping_below
-from refinery.ops._review.applying import OP, correct_items, read_decided
+from refinery.ops._review.applying import correct_items, read_decided
 from refinery.params import marked
 from refinery.pipeline.progress import Progress
-from refinery.records import SOURCE, Example, Outcome
+from refinery.records import REVIEW, SOURCE, Example, Outcome
 from refinery.spec.spec import Point, Spec
 from refinery.store.store import Row, Store
 from trainers import processes
@@ -82,7 +82,7 @@ class RunContext:
             return heldout
         decided: dict[str, Outcome] = {}
         for name, step in spec.graph.items():
-            if step.op == OP:
+            if step.op == REVIEW:
                 decided |= read_decided(self.store, self.steps(spec)[name])
 
         def read_step(name: str, split: str) -> list[Example]:

@@ -12,7 +12,7 @@ from refinery.errors import UserError, check_known, did_you_mean
 from refinery.lab import MODELS
 from refinery.models.local.devices import is_out_of_memory
 from refinery.models.settings import ModelSpec
-from refinery.records import SOURCE
+from refinery.records import REVIEW, SOURCE
 from refinery.spec.spec import Spec, asking
 from refinery.spec.spec import asked as list_asked
 from refinery.store.store import Row, Store
@@ -127,7 +127,7 @@ class Diagnosis:
         if not graph:
             raise UserError(f"{self.store.path} holds no refined step yet: run the refine stage first")
         last = self.spec.train.data if self.spec and self.spec.train and self.spec.train.data in graph else graph[-1]
-        graph = [name for name in graph if self.steps[name]["op"] != "review"] or graph
+        graph = [name for name in graph if self.steps[name]["op"] != REVIEW] or graph
         first = next((name for name in graph if self._changed(name)), last)
         return [(RAW, last)] if first == last else [(RAW, first), (RAW, last), (first, last)]
 
@@ -219,7 +219,7 @@ class Diagnosis:
         if self.spec is None or self.spec.decisions_file is None:
             return None
         step = self.steps[name]
-        while step["op"] in ("export", "review"):
+        while step["op"] in ("export", REVIEW):
             step = self.store.step(step["upstream"][0]) or {"op": ""}
         rows = list_rows(self.store, step["fingerprint"])
         return ReviewedSample(mark_sample(read_decisions(self.spec.decisions_file), rows))

@@ -33,7 +33,7 @@ from refinery.pipeline.stored_spec import keep_to_last_run
 from refinery.plan.doctor_devices import find_unusable_gpu
 from refinery.plan.keys import refuse_shared_key
 from refinery.plan.libraries import all_libraries
-from refinery.records import SOURCE
+from refinery.records import REVIEW, SOURCE
 from refinery.spec import catalog
 from refinery.spec.auto.review import list_delivered
 from refinery.spec.load import resolve_rest, resolve_spec
@@ -79,7 +79,7 @@ def run(
             train(spec, RunContext(store, "", Progress(lambda line: None)))
         return store
     store, progress = Store(spec.store_path), progress or Progress()
-    if "review" in spec.auto_values and {"refine", "train"}.isdisjoint(wanted):  # new ones have reached no weights
+    if REVIEW in spec.auto_values and {"refine", "train"}.isdisjoint(wanted):  # new ones have reached no weights
         keep_to_last_run(spec, store)
     restrict_store(store, spec)
     with store.run_lock(), all_libraries(spec), using_device(spec.device), _keeping_datasets(spec):

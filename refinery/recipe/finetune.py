@@ -5,6 +5,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from refinery.data.formats.decisions import name_decisions, read_decisions
 from refinery.data.public.samples import draw_if_missing
 from refinery.errors import UserError
 from refinery.models.local.cpu import limit_spinning
@@ -33,6 +34,7 @@ from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.refine.documents import are_documents
 from refinery.recipe.refine.graph import LAST_STEP
+from refinery.recipe.refine.spec import name_spec
 from refinery.recipe.rewriting import Rewriting, decide_rewriting, outline_rewriting
 from refinery.recipe.rows import Rows, survey_rows
 from refinery.recipe.sections import JudgeOptions
@@ -126,9 +128,17 @@ def init(
         if asked.pending:
             return asked.pending
         request = _take_questions(request, asked)
+    _warn_of_other_decisions(request, log)
     if is_written(request.target, request.command, "move it away"):
         return load_written(request.target, request.overrides, log)
     return _write_requested(request, _prepare_rows(request, log), log)
+
+
+def _warn_of_other_decisions(request: _Request, log: Callable[[str], None]) -> None:
+    """They are not taken over unasked: they may be about a translation."""
+    theirs, own = name_decisions(name_spec(request.path)), name_decisions(request.target)
+    if read_decisions(theirs) and not own.exists():
+        log(f"warning: the decisions in {theirs} do not reach this run; give the refined file, or copy them to {own}")
 
 
 @dataclass(frozen=True, kw_only=True)

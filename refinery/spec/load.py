@@ -14,7 +14,7 @@ from refinery import templates
 from refinery.data.formats.decisions import name_decisions
 from refinery.errors import UserError
 from refinery.params import OpParams
-from refinery.records import SOURCE
+from refinery.records import REVIEW, SOURCE
 from refinery.spec import catalog, check_rows, check_stages, matrix, yaml
 from refinery.spec.auto.anchors import take_amendments
 from refinery.spec.auto.resolve import resolve_auto
@@ -110,7 +110,7 @@ def checked(
         raise SpecErrors([*document.problems, *_list_misfits(found)])
     spec = found[0].spec if whole else _varied(document.data[matrix.KEY], found)
     if recorded:
-        recall_decisions(spec, next(iter(recorded.values())).get("review", {}).get("digest", ""))
+        recall_decisions(spec, next(iter(recorded.values())).get(REVIEW, {}).get("digest", ""))
     if is_open:
         spec._load_with_rows = partial(checked, document, path, overrides, files, recorded, may_download=True)
     return spec

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
+from refinery.records import REVIEW
 from refinery.store.history import in_order
 from refinery.store.migrations import now
 from refinery.store.store import Row, Store
@@ -98,4 +99,4 @@ def list_reviews(store: Store, point: str) -> list[Row]:
     """Return the steps by which the last run applied a person's decisions."""
     graph = read_graph(store, point)
     steps = ((name, store.step(each)) for name, each in graph.fingerprints.items()) if graph else ()
-    return [{**step, "name": name} for name, step in steps if step and step["op"] == "review"]
+    return [{**step, "name": name} for name, step in steps if step and step["op"] == REVIEW]

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from refinery.errors import UserError, check_known
-from refinery.records import ONLY_READ, PASSED_ON, Action, Example
+from refinery.records import ONLY_READ, PASSED_ON, REVIEW, Action, Example
 from refinery.store.outcomes import ACTION, EARLIER, REASON, counted_as, outcome
 from refinery.store.store import Row, Store
 
@@ -73,6 +73,11 @@ def list_lineage(store: Store, fingerprint: str) -> list[Row]:
             steps[current] = row
             waiting += row["upstream"]
     return in_order(reversed(steps.values()))
+
+
+def skip_review(step: Row) -> str:
+    """Return a step's fingerprint; for a review, that of the step which it reads."""
+    return str(step["upstream"][0] if step["op"] == REVIEW else step["fingerprint"])
 
 
 def funnel(store: Store, steps: Sequence[Row]) -> list[Funnel]:

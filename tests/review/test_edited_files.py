@@ -10,6 +10,8 @@ from refinery.errors import UserError
 from refinery.outputs import refuse_unwritable, write_output
 from refinery.recipe.spec_file import name_after
 from refinery.records import digest
+from refinery.store import history
+from reports.versions import StepVersion, compare_rows
 from tests.cli_tools import call
 from tests.documents.writer import write_reply
 from tests.models.server import saying
@@ -19,6 +21,7 @@ from tests.review.ferry import (
     REFINED,
     RULES_ALONE,
     SPEC,
+    decide,
     make_rows,
     original,
     read_answers,
@@ -94,6 +97,63 @@ def test_an_edit_that_is_taken_up_and_then_undone_stays_undone(url):
         client.request("undo", {"id": row["id"], "seen": row["decision"]["seen"]})
     refine(url)
     assert read_answers() == DELIVERED
+
+
+@pytest.mark.parametrize("step", ["faithful", "reviewed"])
+def test_an_export_has_the_edits_that_no_run_has_taken_up(url, step):
+    refine(url)
+    write_rows([read_rows()[0] | {"answer": TYPED}, *read_rows()[2:]], REFINED)
+    done = call("export", SPEC, step, "--to", "out.jsonl", *RULES_ALONE)
+    assert "1 edited and 1 deleted rows" in done.err
+    exported = [row["completion"][0]["content"] for row in read_rows("out.jsonl")]
+    assert exported == [TYPED, *list(DELIVERED.values())[2:]]
+
+
+def test_a_copy_of_the_spec_leaves_the_edits_to_the_spec_that_wrote_the_file(url):
+    refine(url)
+    write_rows([read_rows()[0] | {"answer": TYPED}, *read_rows()[1:]], REFINED)
+    Path("copy.yaml").write_text(Path(SPEC).read_text())
+    call("run", "copy.yaml", *RULES_ALONE, "--set", "store=runs/rows_refine/refinery.duckdb")
+    refine(url)
+    assert read_answers()["Arvik"] == TYPED and not Path("copy.decisions.jsonl").exists()
+
+
+def test_an_edit_of_a_held_out_row_is_named_and_its_file_is_kept(url):
+    write_rows([row | {"split": "test" if row["id"] == "holm" else "train"} for row in make_rows()])
+    refine(url)
+    write_rows([*read_rows()[:-1], read_rows()[-1] | {"answer": TYPED}], REFINED)
+    assert "1 changed rows of rows_refined.jsonl are held out" in refine(url).err
+    assert read_answers(*list_kept())["Holm"] == TYPED
+
+
+def test_a_file_that_is_no_longer_renewed_is_named_once(url):
+    refine(url)
+    first, second = (refine(url, "--to", "there.jsonl") for _ in range(2))
+    assert "rows_refined.jsonl is no longer renewed" in first.out + first.err
+    assert "no longer renewed" not in second.out + second.err
+
+
+def test_a_comparison_shows_an_edited_row_beside_its_old_reference(url):
+    refine(url)
+    before = _read_version("faithful")
+    write_rows([read_rows()[0] | {"answer": TYPED}, *read_rows()[1:]], REFINED)
+    refine(url)
+    (row,) = compare_rows(before, _read_version("reviewed"), 3).shown
+    assert (row.reference, row.new.what, row.new.response) == (original("Arvik"), "edited in review", TYPED)
+
+
+def _read_version(name):
+    store = refinery.open_store(SPEC)
+    return StepVersion("", store, history.latest(store), name)
+
+
+def test_training_on_the_source_says_that_the_decisions_on_its_refinement_do_not_reach_it(url):
+    refine(url)
+    decide({"id": "holm", "decision": "drop"})
+    said = "the decisions in rows_refine.decisions.jsonl do not reach this run"
+    assert said in call("init", "rows.jsonl", "--model", "./absent").err
+    Path("rows.decisions.jsonl").write_bytes(DECISIONS.read_bytes())
+    assert said not in call("init", "rows.jsonl", "--model", "./absent").err
 
 
 def test_run_renews_the_file_where_refine_put_it_and_a_copy_of_the_spec_does_not(url):

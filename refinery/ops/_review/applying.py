@@ -3,24 +3,20 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from refinery.data.formats.decisions import Decision
 from refinery.data.turns import walk_texts
-from refinery.ops._review.matching import Match, match_decisions
-from refinery.ops._review.rows import list_rows
+from refinery.ops._review.matching import Match, Matches
 from refinery.records import UNFINISHED, WITHHELD, Example, Outcome
 from refinery.store import history
 from refinery.store.store import Store
 
-OP = "review"
 REASONS = ACCEPTED, ORIGINAL, EDITED, DROPPED = "accepted", "original_kept", "edited", "dropped_in_review"
 
 
-def decide_rows(store: Store, fingerprint: str, decisions: Sequence[Decision]) -> dict[str, Outcome]:
-    """Return the outcome of each row that a decision reaches, by id."""
-    matches = match_decisions(decisions, list_rows(store, fingerprint)).by_row
+def decide_rows(store: Store, fingerprint: str, matches: Matches) -> dict[str, Outcome]:
+    """Return the outcome of each row that a decision reaches, by id. `matches`: among the rows of this step."""
     is_raw = not _has_new_texts(store, fingerprint)
     applied = {}
-    for row_id, match in matches.items():
+    for row_id, match in matches.by_row.items():
         is_about_rewrite = match.decision.decision in ("accept", "keep") and not match.row.is_left_out
         if match.is_applied and not (is_raw and is_about_rewrite):
             applied[row_id] = match

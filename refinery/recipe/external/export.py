@@ -12,14 +12,16 @@ from refinery.data.sources import reading_key
 from refinery.errors import UserError, check_known, did_you_mean
 from refinery.graph.points import PointSteps, choose_point, read_points
 from refinery.graph.steps import has_params
-from refinery.ops._review.applying import OP, decide_rows, overrule, read_decided
+from refinery.ops._review.applying import decide_rows, overrule, read_decided
 from refinery.ops._review.matching import describe_stale, match_decisions
 from refinery.ops._review.rows import list_rows
 from refinery.ops.pairs import noting, pairs_of
 from refinery.pipeline.stored_spec import find_spec, resolve_run
-from refinery.records import Outcome
-from refinery.spec.auto.review import list_delivered
+from refinery.recipe.refine.edits import take_up_edits
+from refinery.records import REVIEW, Outcome
+from refinery.spec.auto.review import REVIEWED, list_delivered
 from refinery.spec.spec import Spec
+from refinery.store.history import skip_review
 from refinery.store.store import Row, Store
 
 
@@ -59,11 +61,16 @@ def export(
         raise UserError("export: --min-difference needs --pairs")
     store, spec = resolve_run(run, overrides)
     points = read_points(store, spec, point)
+    owner, notes = spec or find_spec(store), list[str]()
+    if owner:
+        take_up_edits(owner, notes.append)
+    if owner and step == REVIEWED and not _has_step(points, step):  # no run has applied the decisions yet
+        step = list_delivered(owner)[-1]
     chosen = choose_point(points, step)
     row = _step(store, chosen, step)
-    decided, notes = _decide(store, chosen, spec or find_spec(store), row)
-    if row["op"] == OP and decided is not None:  # the file may have changed since that step ran
-        row = store.step(row["upstream"][0]) or row
+    decided = _decide(store, chosen, owner, row, notes)
+    if decided is not None:  # the decisions may have changed since a review ran
+        row = store.step(skip_review(row)) or row
     called = {each["fingerprint"]: each["name"] for each in chosen.steps}
     info = exporting.about(store, row["fingerprint"], {**called, row["fingerprint"]: step})
     left_out: dict[str, str] = {}
@@ -80,25 +87,29 @@ def export(
     return Exported(to, counts, Counter(left_out.values()), chosen.title if len(points) == 1 else "", notes)
 
 
+def _has_step(points: Sequence[PointSteps], name: str) -> bool:
+    return any(step["name"] == name for point in points for step in point.steps)
+
+
 def _decide(
-    store: Store, point: PointSteps, spec: Spec | None, step: Row
-) -> tuple[dict[str, Outcome] | None, list[str]]:
-    """Return the outcomes of the rows that a person has decided on, and notes. Without a spec, the decisions are those
-    of the last run; None if the step has these already."""
+    store: Store, point: PointSteps, spec: Spec | None, step: Row, notes: list[str]
+) -> dict[str, Outcome] | None:
+    """Return the outcomes of the rows that a person has decided on. Without a spec, the decisions are those of the last
+    run; None if the step has these already."""
     if spec is None or spec.decisions_file is None:
-        if step["op"] == OP:
-            return None, []
-        reviews = [each for each in point.steps if each["op"] == OP and each["upstream"] == [step["fingerprint"]]]
-        return read_decided(store, reviews[0]["fingerprint"]) if reviews else {}, []
-    decisions = read_decisions(spec.decisions_file)
-    fingerprint = step["upstream"][0] if step["op"] == OP else step["fingerprint"]
+        if step["op"] == REVIEW:
+            return None
+        reviews = [each for each in point.steps if each["op"] == REVIEW and each["upstream"] == [step["fingerprint"]]]
+        return read_decided(store, reviews[0]["fingerprint"]) if reviews else {}
+    decisions, fingerprint = read_decisions(spec.decisions_file), skip_review(step)
     if not decisions:
-        return {}, []
-    decided = decide_rows(store, fingerprint, decisions)
-    notes = [f"{len(decided):,} rows are as decided in {spec.decisions_file}"]
-    if step["op"] in (OP, "export") or step["name"] in list_delivered(spec)[-1:]:  # an earlier step lacks some rows
-        notes += describe_stale(match_decisions(decisions, list_rows(store, fingerprint)), str(spec.decisions_file))
-    return decided, notes
+        return {}
+    matches = match_decisions(decisions, list_rows(store, fingerprint))
+    decided = decide_rows(store, fingerprint, matches)
+    notes.append(f"{len(decided):,} rows are as decided in {spec.decisions_file}")
+    if step["op"] in (REVIEW, "export") or step["name"] in list_delivered(spec)[-1:]:  # an earlier step lacks some rows
+        notes += describe_stale(matches, str(spec.decisions_file))
+    return decided
 
 
 def choose_format(given: str, to: Path) -> exporting.Format:

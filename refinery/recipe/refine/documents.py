@@ -13,7 +13,6 @@ from refinery.data.formats.write_back import replacing
 from refinery.data.settings import SourceSpec
 from refinery.errors import UserError
 from refinery.graph.points import choose_point, read_points
-from refinery.ops._review.applying import OP
 from refinery.ops.reword import WORDING_TOKENS
 from refinery.ops.uncovered import measure_coverage
 from refinery.outputs import refuse_foreign, refuse_unwritable
@@ -265,9 +264,10 @@ def save_questions(spec: Spec, store: Store, target: Path) -> QuestionsFile:
     if last:
         save_pairs(map(_read_pair, last), target)
         source = SourceSpec(path=str(target), prompt="{{ question }}", answer="{{ answer }}")
-        unreviewed = last_step["upstream"][0] if last_step["op"] == OP else last_step["fingerprint"]
         ids = [row.id for row in last]
-        remember_file(spec, store, WrittenFile(path=str(target), source=source, step=unreviewed, ids=ids))
+        remember_file(
+            spec, store, WrittenFile(path=str(target), source=source, step=history.skip_review(last_step), ids=ids)
+        )
     with replacing(written.findings_path) as new:
         new.write_text("".join(f"{line}\n" for line in list_findings(written)), "utf-8")
     return written

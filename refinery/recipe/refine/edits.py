@@ -39,6 +39,8 @@ type Changes = dict[str, tuple[Example, Example] | None]
 
 class WrittenFile(BaseModel):
     path: str
+    spec: str = ""
+    """The name of its spec's file. A copy of the spec may share the store, but has other decisions."""
     whole: bool = False
     source: SourceSpec
     """How its rows are read."""
@@ -56,6 +58,10 @@ def _find_record(spec: Spec) -> Path:
 
 def _find_copy(spec: Spec, written: WrittenFile) -> Path:
     return _find_record(spec).with_name("rows") / Path(written.path).name
+
+
+def _name_file(spec: Spec) -> str:
+    return spec._file.name if spec._file else ""
 
 
 def _digest_files(path: Path) -> str:
@@ -81,7 +87,7 @@ def remember_file(spec: Spec, store: Store, written: WrittenFile) -> None:
 
 
 def _save_record(spec: Spec, written: WrittenFile) -> None:
-    written = written.model_copy(update={"digest": _digest_files(Path(written.path))})
+    written = written.model_copy(update={"spec": _name_file(spec), "digest": _digest_files(Path(written.path))})
     new = _find_record(spec).with_suffix(".new")
     new.write_text(written.model_dump_json(exclude_unset=True, by_alias=True), "utf-8")
     new.replace(_find_record(spec))
@@ -90,7 +96,7 @@ def _save_record(spec: Spec, written: WrittenFile) -> None:
 def take_up_edits(spec: Spec, log: Callable[[str], None]) -> None:
     """Add a decision for each row that was edited or deleted. Raises UserError if an edit has broken a row."""
     written = read_record(spec)
-    if written is None or spec.decisions_file is None or not spec.store_path.exists():
+    if written is None or written.spec != _name_file(spec) or not (spec.decisions_file and spec.store_path.exists()):
         return
     path = Path(written.path)
     if not any(file.stat().st_size for file in files.files_of(path)[0]) or _digest_files(path) == written.digest:
@@ -121,6 +127,8 @@ def take_up_edits(spec: Spec, log: Callable[[str], None]) -> None:
     if clashes:
         place = f"{spec.decisions_file}:{clashes[0][0].line}"
         log(f"warning: {len(clashes):,} rows were changed both in {path} and in review; the later counts (see {place})")
+    if held_out := len(changes) - len(decisions):
+        log(f"warning: {held_out:,} changed rows of {path} are held out or left out, so not taken up; edit the source")
     if reshaped:
         log(f"warning: {len(reshaped):,} rows of {path} have more or fewer turns and are not taken up; edit the source")
     if not deletes:

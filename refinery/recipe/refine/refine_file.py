@@ -17,7 +17,7 @@ from refinery.graph.points import choose_point, read_points
 from refinery.graph.row_totals import Fate, fate
 from refinery.graph.steps import source_fingerprints
 from refinery.models.local.cpu import limit_spinning
-from refinery.ops._review.applying import DROPPED, OP, REASONS
+from refinery.ops._review.applying import DROPPED, REASONS
 from refinery.ops._review.rows import read_examples
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
@@ -184,7 +184,7 @@ def _write_refined(spec: Spec, store: Store, target: Path, *, whole: bool) -> Re
     ids: list[str] = []
     answers = _list_new_texts(store, history.named(point.steps, SOURCE), last.step, joining, ids)
     written = write_back(spec.source, answers, target, whole=whole)
-    unreviewed = last.step["upstream"][0] if last.step["op"] == OP else last.step["fingerprint"]
+    unreviewed, earlier = history.skip_review(last.step), read_record(spec)
     remember_file(spec, store, WrittenFile(path=str(target), whole=whole, source=spec.source, step=unreviewed, ids=ids))
     reasons, passing = _count_reasons(store, last.lineage)
     wants_new_words = any(getattr(step.params, "mere_copies", False) for step in spec.graph.values())
@@ -194,6 +194,8 @@ def _write_refined(spec: Spec, store: Store, target: Path, *, whole: bool) -> Re
         "rewrites were checked by rules alone; --judge names a model that reads them": passing,
     }
     said = [f"{count:,} {note}" for note, count in notes.items() if count] + written.notes
+    if earlier and Path(earlier.path).exists() and not Path(earlier.path).samefile(target):
+        said.append(f"{earlier.path} is no longer renewed, nor read for edits; make them in {target}")
     counts = fate(store, last.step)
     counts = replace(counts, refined=counts.refined - written.unplaced, fell_back=counts.fell_back + written.unplaced)
     if joining:

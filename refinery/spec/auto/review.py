@@ -5,12 +5,12 @@ from itertools import count
 from typing import Any
 
 from refinery.data.formats.decisions import Decision, read_decisions
-from refinery.records import SOURCE, digest
+from refinery.records import REVIEW, SOURCE, digest
 from refinery.spec import catalog
 from refinery.spec.sections import StepSpec
 from refinery.spec.spec import Spec, list_steps_behind, order, unread_steps
 
-OP, NAME = "review", "reviewed"
+REVIEWED = "reviewed"
 
 
 def apply_decisions(spec: Spec) -> None:
@@ -31,15 +31,15 @@ def _set_review(spec: Spec, decided: str, decisions: tuple[Decision, ...] | None
     """The points of a matrix share the decisions; the spec that holds them shares its steps with the first."""
     for point in spec.points:
         _remove_steps(point.spec)
-        point.spec.auto_values.pop(OP, None)
+        point.spec.auto_values.pop(REVIEW, None)
         if decided:
             _add_steps(point.spec, decided, decisions)
-            point.spec.auto_values[OP] = {"digest": decided}
+            point.spec.auto_values[REVIEW] = {"digest": decided}
 
 
 def _remove_steps(spec: Spec) -> None:
     for name, step in list(spec.graph.items()):
-        if step.op == OP:
+        if step.op == REVIEW:
             del spec.graph[name]
             _redirect(spec, list(spec.graph.values()), name, step.upstream[0])
 
@@ -47,13 +47,13 @@ def _remove_steps(spec: Spec) -> None:
 def _add_steps(spec: Spec, decided: str, decisions: tuple[Decision, ...] | None) -> None:
     delivered = list_delivered(spec)
     for name in delivered:
-        params: Any = catalog.operation(OP).Params(digest=decided)
+        params: Any = catalog.operation(REVIEW).Params(digest=decided)
         params._decisions = decisions
-        wanted = NAME if name == delivered[-1] else f"{name}_{NAME}"
+        wanted = REVIEWED if name == delivered[-1] else f"{name}_{REVIEWED}"
         names = (wanted if number == 1 else f"{wanted}_{number}" for number in count(1))
         new = next(each for each in names if each not in spec.graph and each not in spec.all_sources)
         _redirect(spec, [step for step in spec.graph.values() if step.op == "export"], name, new)
-        spec.graph[new] = StepSpec.model_validate({"op": OP, "from": name, "params": params})
+        spec.graph[new] = StepSpec.model_validate({"op": REVIEW, "from": name, "params": params})
 
 
 def _redirect(spec: Spec, steps: list[StepSpec], old: str, new: str) -> None:
@@ -81,7 +81,7 @@ def list_delivered(spec: Spec) -> list[str]:
     used += [name for name, step in spec.graph.items() if step.op == "export"]
     names = set()
     for name in used:
-        while name in spec.graph and spec.graph[name].op in ("export", OP):
+        while name in spec.graph and spec.graph[name].op in ("export", REVIEW):
             name = spec.graph[name].upstream[0]
         names.add(name)
     return [name for name in (*spec.all_sources, *order(spec)) if name in names and _has_own_rows(spec, name)]

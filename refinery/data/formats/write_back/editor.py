@@ -120,14 +120,13 @@ class Editor:
                 row = changed
                 placed.append(index)
         exchange = _read_exchange(self.source, given)
-        asks_anew = exchange and any(index == len(exchange[0]) - 1 and index not in placed for index in new.turns)
-        if asks_anew:  # the new answer is not for the old question
+        unplaced = new.turns.keys() - placed
+        keeps_old_question = exchange and len(exchange[0]) - 1 in unplaced
+        is_incomplete = new.all_or_none and (unplaced or not _can_complete(self.source, row, new, fixed))
+        if keeps_old_question or is_incomplete:
             self.unplaced_rows += 1
             return {}
-        if new.all_or_none and (len(placed) < len(new.turns) or not _can_complete(self.source, row, new, fixed)):
-            self.unplaced_rows += 1
-            return {}
-        self.unplaced_turns += len(new.turns) - len(placed)
+        self.unplaced_turns += len(unplaced)
         if old := exchange:
             texts = [(without_tools(old[0][index]), without_tools(new.turns[index])) for index in placed]
             others = [name for name in row if row[name] is given[name]]
