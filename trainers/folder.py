@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
+from refinery.outputs import writing_atomically
 
 MANIFEST, CONFIGURATION, STATE = "manifest.json", "configuration.json", "state"
 OUT_OF_MEMORY = "out_of_memory.json"
@@ -62,9 +63,8 @@ def read_json(path: Path) -> dict[str, Any] | None:
 
 def write_json(path: Path, value: dict[str, Any]) -> None:
     """Write a JSON file atomically."""
-    scratch = path.with_suffix(".tmp")
-    scratch.write_text(json.dumps(value, indent=2, ensure_ascii=False), encoding="utf-8")
-    scratch.replace(path)
+    with writing_atomically(path) as partial:
+        partial.write_text(json.dumps(value, indent=2, ensure_ascii=False), encoding="utf-8")
 
 
 def open_to_readers(folder: Path) -> None:

@@ -5,12 +5,11 @@ scored by the current code. A file is named by the digest of the weights and of 
 in the user's cache folder (XDG_CACHE_HOME), which may be deleted at any time.
 """
 
-import os
 import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from refinery.outputs import cache_folder
+from refinery.outputs import cache_folder, writing_atomically
 
 
 def restore_answers(saved: Path) -> None:
@@ -31,7 +30,5 @@ def _cached(saved: Path) -> Path:
 
 
 def _copy(source: Path, target: Path) -> None:
-    target.parent.mkdir(parents=True, exist_ok=True)
-    partial = target.with_name(f"{target.name}.{os.getpid()}")
-    shutil.copyfile(source, partial)
-    partial.replace(target)
+    with writing_atomically(target, concurrent=True) as partial:
+        shutil.copyfile(source, partial)

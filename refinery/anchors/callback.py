@@ -22,6 +22,7 @@ from refinery.anchors.file import Pair, load_anchors
 from refinery.anchors.projection import Bases, measure_directions, project_away
 from refinery.anchors.unfused import calling_layers
 from refinery.errors import UserError
+from refinery.outputs import writing_atomically
 
 INITIAL = Path("_anchors", "initial.safetensors")
 """In `output_dir`. The Trainer does not push a folder whose name begins with an underscore."""
@@ -248,9 +249,8 @@ def _say(state: Any, line: str) -> None:
 
 
 def _save_initial(path: Path, weights: dict[str, Tensor]) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    save_file({name: weight.contiguous() for name, weight in weights.items()}, partial := path.with_suffix(".partial"))
-    partial.replace(path)
+    with writing_atomically(path) as partial:
+        save_file({name: weight.contiguous() for name, weight in weights.items()}, partial)
 
 
 def _load_initial(path: Path, trained: dict[str, Tensor]) -> dict[str, Tensor]:

@@ -23,6 +23,7 @@ from refinery.data.content import changed_meanwhile, unchanged
 from refinery.data.sources import Reading
 from refinery.errors import UserError
 from refinery.models.settings import ModelSpec
+from refinery.outputs import writing_atomically
 from refinery.params import marked
 from refinery.records import Example, handed_digest
 from refinery.spec import catalog
@@ -161,11 +162,8 @@ def _checkpoint_note(spec: Spec, identity: str) -> Path:
 
 def remember(spec: Spec, identity: str, checkpoint: Path) -> None:
     """Record `checkpoint` as the weights of the rewriter with this identity."""
-    path = _checkpoint_note(spec, identity)
-    path.parent.mkdir(parents=True, exist_ok=True)
-    fresh = path.with_suffix(".tmp")
-    fresh.write_text(json.dumps({"checkpoint": checkpoint.name}), "utf-8")
-    fresh.replace(path)
+    with writing_atomically(_checkpoint_note(spec, identity)) as partial:
+        partial.write_text(json.dumps({"checkpoint": checkpoint.name}), "utf-8")
 
 
 def weights(spec: Spec, identity: str) -> Path | None:

@@ -10,6 +10,7 @@ from typing import Any
 
 from refinery.data import files
 from refinery.errors import UserError
+from refinery.outputs import writing_atomically
 from refinery.recipe.outline import Block, render_yaml
 from refinery.records import digest, file_digest
 from refinery.spec.load import checked, load_spec
@@ -97,11 +98,9 @@ def write_spec(path: Path, command: str, outline: Block, rows: str | None) -> No
     )
     text = "\n".join([*head, render_yaml(outline)])
     checked(parse(text, str(path)), path)
-    partial = path.with_name(f".{path.name}.partial")
     try:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        partial.write_text(text, "utf-8")
-        partial.rename(path)
+        with writing_atomically(path) as partial:
+            partial.write_text(text, "utf-8")
     except OSError as error:
         raise UserError(f"{path}: cannot be written ({error.strerror}); work in a folder of your own") from error
 

@@ -19,6 +19,7 @@ from typing import Any
 import orjson
 
 from refinery.errors import RowError, UserError
+from refinery.outputs import writing_atomically
 
 
 @dataclass(slots=True)
@@ -101,13 +102,10 @@ class OpenBatches:
 
     def _write(self, path: Path, chunks: Iterable[bytes]) -> None:
         """Replace the file atomically. It survives a power cut, unlike the journal's last rows."""
-        self.folder.mkdir(exist_ok=True)
-        partial = path.with_name(f"{path.name}.partial")
-        with partial.open("wb") as file:
+        with writing_atomically(path) as partial, partial.open("wb") as file:
             file.writelines(chunks)
             file.flush()
             os.fsync(file.fileno())
-        partial.replace(path)
         descriptor = os.open(self.folder, os.O_RDONLY)
         try:
             with suppress(OSError):  # not every file system syncs folders

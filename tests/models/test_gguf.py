@@ -100,7 +100,7 @@ def test_it_goes_by_its_content_and_is_unpacked_once(whole, tmp_path, cache) -> 
     file = write(whole[0], SMALL, tmp_path / "some.gguf")
     before = identity(ModelSpec(model=str(file)))
     assert before.startswith("weights:") and folder(str(file)) is None and not cache.exists()
-    left = cache / f"{before.removeprefix('weights:')}.half"
+    left = cache / f".{before.removeprefix('weights:')}.partial"
     left.mkdir(parents=True)
     (left / "model.safetensors").write_text("of a process that was killed")
     place = folder(str(file), fetch=True)

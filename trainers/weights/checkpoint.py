@@ -16,6 +16,7 @@ from refinery.models import weights
 from refinery.models.quiet import quiet
 from refinery.models.tokens import end_tokens
 from refinery.models.weights import settings_in
+from refinery.outputs import writing_atomically
 from trainers.folder import open_to_readers
 from trainers.weights.adapter import ADAPTER
 from trainers.weights.tokenizer_files import write_tokenizer
@@ -155,8 +156,8 @@ def _add_unloaded_tensors(model: Any, base: Path, folder: Path) -> None:
         return
     added = {name: safe_open(in_base[name], "pt").get_tensor(name) for name in missing}
     last = max(saved.values())
-    save_file(load_file(last) | added, last.with_suffix(".tmp"), metadata={"format": "pt"})
-    last.with_suffix(".tmp").replace(last)
+    with writing_atomically(last) as partial:
+        save_file(load_file(last) | added, partial, metadata={"format": "pt"})
     if index := settings_in(folder / "model.safetensors.index.json"):
         index["weight_map"] |= dict.fromkeys(added, last.name)
         index["metadata"]["total_size"] += sum(tensor.nbytes for tensor in added.values())

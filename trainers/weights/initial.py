@@ -1,12 +1,12 @@
 """Start from weights that were fine-tuned elsewhere (the parameter `init`). Light: torch is imported on first use."""
 
-import shutil
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
 from refinery.models import weights
+from refinery.outputs import writing_atomically
 from trainers import processes
 from trainers.folder import STATE
 from trainers.job import Run, TrainJob, get_compute_dtype
@@ -35,11 +35,9 @@ def initial_folder(job: TrainJob, folder: Path) -> Path:
         model = job.start.load("float32", "cpu")[0]
         tokenizer = job.start.load_tokenizer(str(given))
         model, adapter = merge_foreign(model, given, tokenizer, weights.resolve(job.model), job.revision)
-        partial = merged.with_suffix(".tmp")
-        shutil.rmtree(partial, ignore_errors=True)
-        write_adapter(adapter, model, partial)
-        write_checkpoint(model, tokenizer, partial, origin=base_folder(model))
-        partial.rename(merged)
+        with writing_atomically(merged) as partial:
+            write_adapter(adapter, model, partial)
+            write_checkpoint(model, tokenizer, partial, origin=base_folder(model))
     return merged
 
 

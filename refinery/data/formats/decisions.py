@@ -12,7 +12,7 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
 
 from refinery.errors import UserError
-from refinery.outputs import RECORDS
+from refinery.outputs import RECORDS, writing_atomically
 from refinery.records import DECISIONS_SUFFIX
 
 Kind = Literal["accept", "keep", "edit", "drop"]
@@ -142,11 +142,8 @@ def _locked(path: Path) -> Iterator[None]:
 
 
 def _save(path: Path, content: bytes, like: Path) -> None:
-    path = path.resolve()  # a link stays one
-    new = path.with_name(f".{path.name}.new")
-    with new.open("wb") as file:
+    with writing_atomically(path.resolve()) as partial, partial.open("wb") as file:  # a link stays one
         os.fchmod(file.fileno(), stat.S_IMODE(like.stat().st_mode) | stat.S_IWUSR)
         file.write(content)
         file.flush()
         os.fsync(file.fileno())
-    new.replace(path)

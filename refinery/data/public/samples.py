@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 
 from refinery.data.public.publishers import Rows, describe_origin, read_published, suggest_copy
 from refinery.errors import UserError
+from refinery.outputs import writing_atomically
 
 MAX_CHARACTERS = 700
 """Of a training row, so that a CPU can train on it."""
@@ -184,10 +185,9 @@ def _is_sample(name: str, content: bytes) -> bool:
 
 
 def _write_sample(name: str, target: Path) -> None:
-    content, partial_file = draw_sample(name), target.with_name(f".{os.getpid()}.partial")
+    content = draw_sample(name)
     try:
-        target.parent.mkdir(parents=True, exist_ok=True)
-        partial_file.write_bytes(content)
-        partial_file.replace(target)
+        with writing_atomically(target, concurrent=True) as partial_file:
+            partial_file.write_bytes(content)
     except OSError as error:
         raise UserError(f"cannot write {target} ({error.strerror}); work in a folder that you may write to") from None

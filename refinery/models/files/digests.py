@@ -2,12 +2,12 @@
 time, so each is read once."""
 
 import json
-import os
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from refinery.outputs import cache_folder
+from refinery.outputs import cache_folder, writing_atomically
 from refinery.records import file_digest
 
 SMALL = 1 << 20
@@ -46,11 +46,5 @@ def _remembered() -> dict[str, Any]:
 
 def _remember(memory: dict[str, Any]) -> None:
     """Best effort: without a cache folder the files are hashed again."""
-    path = cache_folder() / "weights.json"
-    try:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        fresh = path.with_name(f"{path.name}.{os.getpid()}")
-        fresh.write_text(json.dumps(memory), "utf-8")
-        fresh.replace(path)
-    except OSError:
-        pass
+    with suppress(OSError), writing_atomically(cache_folder() / "weights.json", concurrent=True) as partial:
+        partial.write_text(json.dumps(memory), "utf-8")

@@ -6,7 +6,6 @@ transformers reads most of the file. What it silently ignores is fixed here (spe
 """
 
 import json
-import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -18,7 +17,7 @@ from refinery.errors import UserError, one_line
 from refinery.models.files.digests import file_digests
 from refinery.models.local.devices import LOADING_LOCK
 from refinery.models.quiet import quiet
-from refinery.outputs import cache_folder
+from refinery.outputs import cache_folder, writing_atomically
 from refinery.records import digest
 from refinery.versions import EXTRAS, NotInstalled, install_command
 
@@ -79,18 +78,13 @@ def unpacked(model: str, *, make: bool = True) -> Path | None:
         raise NotInstalled(f"model {model}: a GGUF file needs {missing}: {install_command(EXTRAS[missing])}")
     from filelock import FileLock
 
-    half = place.with_name(f"{place.name}.half")
     try:
         place.parent.mkdir(parents=True, exist_ok=True)
         with LOADING_LOCK, FileLock(place.with_name(f"{place.name}.lock")):  # in the order that `load` takes them
             if not place.is_dir():
-                shutil.rmtree(half, ignore_errors=True)  # left by a killed process
-                half.mkdir()
-                try:
-                    _unpack(file, half)
-                    half.replace(place)
-                finally:
-                    shutil.rmtree(half, ignore_errors=True)
+                with writing_atomically(place) as partial:
+                    partial.mkdir()
+                    _unpack(file, partial)
     except UserError as error:
         raise UserError(f"model {model}: {error}") from error
     except OSError as error:

@@ -23,6 +23,7 @@ from refinery.data.sources import read_source
 from refinery.errors import UserError
 from refinery.ops._review.matching import match_decisions
 from refinery.ops._review.rows import ReviewRow, list_rows, read_examples, read_own_id
+from refinery.outputs import writing_atomically
 from refinery.records import Example, Message, digest, file_digest
 from refinery.spec.spec import Spec
 from refinery.store import history
@@ -88,9 +89,8 @@ def remember_file(spec: Spec, store: Store, written: WrittenFile) -> None:
 
 def _save_record(spec: Spec, written: WrittenFile) -> None:
     written = written.model_copy(update={"spec": _name_file(spec), "digest": _digest_files(Path(written.path))})
-    new = _find_record(spec).with_suffix(".new")
-    new.write_text(written.model_dump_json(exclude_unset=True, by_alias=True), "utf-8")
-    new.replace(_find_record(spec))
+    with writing_atomically(_find_record(spec)) as partial:
+        partial.write_text(written.model_dump_json(exclude_unset=True, by_alias=True), "utf-8")
 
 
 def take_up_edits(spec: Spec, log: Callable[[str], None]) -> None:
