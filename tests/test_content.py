@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from refinery.data.content import text_of
+from refinery.data.files import read_path
 from refinery.errors import UserError
 
 SAID = {
@@ -23,10 +24,11 @@ SAID = {
 
 
 @pytest.mark.parametrize("page", SAID)
-def test_code_pages(tmp_path: Path, page: str) -> None:
-    file = tmp_path / "a.txt"
-    file.write_bytes(SAID[page].encode(page))
-    assert text_of(file) == SAID[page]
+def test_a_code_page_is_refused_at_its_first_letter(tmp_path: Path, page: str) -> None:
+    file = tmp_path / "a.csv"
+    file.write_bytes(f"question\n{SAID[page]}".encode(page))
+    with pytest.raises(UserError, match=r"a\.csv:2: not UTF-8; save the file again .*CSV UTF-8"):
+        list(read_path(file))
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])

@@ -1,9 +1,9 @@
 """Decompress and decode a file based on its bytes, regardless of its name."""
 
 import bz2
-import codecs
 import gzip
 import io
+import json
 import lzma
 import re
 import zlib
@@ -20,20 +20,8 @@ HEAD = 1 << 20
 """Bytes read to detect a file's type."""
 READ_AHEAD = 1 << 18
 """Bytes that a decompressor may have taken from its file without having unpacked them."""
-GUESSED_FROM = 20_000
-"""Bytes of non-ASCII lines used to guess a code page."""
-MARKS = (
-    (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
-PAGES = {"shift_jis": "cp932", "gb2312": "gb18030", "gbk": "gb18030", "euc_kr": "cp949", "big5": "cp950"}
-"""Maps a code page to the superset that Windows writes under its name."""
-PAGES |= {page: page for page in ("cp932", "gb18030", "cp949", "cp950", "euc_jp", "cp1250", "cp1254", "cp1257")}
-WORDS = ("cp1251", "cp1253", "cp1255", "cp1256", "cp874", "koi8-r")
-"""Code pages of scripts whose words contain no ASCII letters."""
+MAX_STRAY = 1
+NOT_UTF8 = "not UTF-8; save the file again in that encoding (Excel calls it CSV UTF-8)"
 NO_DATA = {
     b"version https://git-lfs.github.com/spec/": "a Git LFS pointer, not the data itself: fetch it with `git lfs pull`",
     b"<!doctype html": "a web page, not data: download the file itself (on Hugging Face the address has /resolve/)",
@@ -88,20 +76,19 @@ class _Unpacking(io.RawIOBase):
 
 
 class Content:
-    """A decompressed file. Its encoding is detected lazily, since not every file is text."""
+    """A decompressed file. Its encoding is read lazily, since not every file is text."""
 
     def __init__(self, path: Path, head: bytes):
         self.path, self.head = path, head
         """The first HEAD bytes."""
 
     @cached_property
-    def _found(self) -> tuple[str, bool]:
-        return _encoding(self.path, self.head)
-
-    @property
     def encoding(self) -> str:
-        """Raises UserError if the encoding cannot be detected."""
-        return self._found[0]
+        """UTF-8, -16 or -32. Raises UserError for a code page, since a guess at which one may give wrong letters."""
+        encoding = json.detect_encoding(self.head)
+        if encoding == "utf-8" and not self.head.isascii():
+            _refuse_code_page(self.path, self.head)
+        return encoding
 
     def is_plain(self) -> bool:
         """Whether the file is uncompressed UTF-8 without a BOM."""
@@ -111,11 +98,6 @@ class Content:
     def beginning(self) -> str:
         """Return the decoded head, without the BOM and leading whitespace."""
         return self.head.decode(self.encoding, "ignore").lstrip("\ufeff \t\r\n")
-
-    def note(self) -> str:
-        """Return a warning if the encoding is a guessed code page, else ""."""
-        said = f"{self.path}: no UTF-8, read as {self.encoding}; save it as UTF-8 if letters look wrong"
-        return said if self._found[1] else ""
 
     def bytes(self) -> BinaryIO:
         return _unpacked(self.path)
@@ -201,7 +183,7 @@ def text_of(path: Path, max_bytes: int = limits.DOCUMENT_BYTES) -> str:
         text.encode("utf-8")
     except UnicodeEncodeError as error:
         line = text.count("\n", 0, error.start) + 1
-        raise UserError(f"{path}:{line}: not {content.encoding.upper()}: save the file again as UTF-8") from None
+        raise UserError(f"{path}:{line}: {NOT_UTF8}") from None
     return text
 
 
@@ -212,40 +194,11 @@ def _unpacked(path: Path) -> BinaryIO:
     return io.BufferedReader(_Unpacking(path, opened), 1 << 16) if opened else path.open("rb")
 
 
-def _encoding(path: Path, head: bytes) -> tuple[str, bool]:
-    """(encoding, whether it is a guess)."""
-    if marked := next((name for mark, name in MARKS if head.startswith(mark)), None):
-        return marked, False
-    if b"\0" in head[:2]:  # data almost always starts with an ASCII character
-        return ("utf-16-be" if head[0] == 0 else "utf-16-le"), False
-    if head.isascii():
-        return "utf-8", False
-    decode = codecs.getincrementaldecoder("utf-8")
-    with suppress(UnicodeDecodeError):
-        decode().decode(head, len(head) < HEAD)
-        return "utf-8", False
-    text = decode("replace").decode(head, len(head) < HEAD)
-    wrong = text.count("\ufffd")
-    right = len(text) - len(text.encode("ascii", "ignore")) - wrong
-    if right >= wrong or wrong < 2:  # a stray byte invalidates only its own line
-        return "utf-8", False
-    odd = b"\n".join(line for line in head.splitlines() if not line.isascii())[:GUESSED_FROM]
-    name = _code_page(odd)
-    with suppress(UnicodeDecodeError):
-        if name:
-            codecs.getincrementaldecoder(name)().decode(odd)
-            return name, True
-    raise UserError(f"{path}: neither UTF-8 nor a code page that can be told: save it again as UTF-8")
-
-
-def _code_page(text: bytes) -> str:
-    """Return the most likely code page among those Windows and spreadsheets write, or "" if ambiguous."""
-    import chardet
-
-    found = chardet.detect(text)["encoding"]
-    name = codecs.lookup(found).name if found else ""
-    runs = re.findall(rb"[\x80-\xff]+", text)
-    words = sum(len(run) > 1 for run in runs) > len(runs) / 2
-    if name in PAGES or (name in WORDS and words):
-        return PAGES.get(name, name)
-    return "" if words else "cp1252"
+def _refuse_code_page(path: Path, head: bytes) -> None:
+    """A stray byte in UTF-8 spoils only its own row."""
+    text = head.decode("utf-8", "surrogateescape")
+    stray = len(re.findall("[\udc80-\udcff]", text))
+    letters = len(text) - len(text.encode("ascii", "ignore")) - stray
+    if stray > max(letters, MAX_STRAY):
+        line = re.split("[\udc80-\udcff]", text, maxsplit=1)[0].count("\n") + 1
+        raise UserError(f"{path}:{line}: {NOT_UTF8}")

@@ -95,8 +95,8 @@ def _each(path: Path, layout: Layout) -> Iterator[Raw]:
         with unchanged([file]), readable(file):
             found = opened(file, layout)
             found = found._replace(rows=bounded_rows(found.rows, measured=found.kind == "lines"))
-            if (note or found.note) and (first := next(found.rows, None)):
-                yield first._replace(note="; ".join(filter(None, (note, found.note, first.note))))
+            if note and (first := next(found.rows, None)):
+                yield first._replace(note="; ".join(filter(None, (note, first.note))))
                 note = ""
             yield from found.rows
 
@@ -234,7 +234,6 @@ class Opened(NamedTuple):
     kind: Literal["lines", "json", "table", "parquet"]
     """lines: plain JSON lines that any program can read. table: all values are strings, and "" means null."""
     rows: Iterator[Raw]
-    note: str = ""
 
 
 def kind(path: Path) -> str:
@@ -282,17 +281,17 @@ def opened(path: Path, layout: Layout = "auto") -> Opened:
             return Opened("table", tables.sheet(path, has_header=layout == "auto"))
         case "delimited":
             read = tables.separated if layout == "auto" else tables.read_headerless
-            return Opened("table", read(content, suggest_separator(path)), content.note())
+            return Opened("table", read(content, suggest_separator(path)))
         case "paragraphs":
-            return Opened("table", _read_paragraphs(path), content.note())
+            return Opened("table", _read_paragraphs(path))
         case "yaml":
             from refinery.data.yaml_rows import read_yaml
 
-            return Opened("json", read_yaml(path), content.note())
+            return Opened("json", read_yaml(path))
         case "json_lines":
-            return Opened("lines" if content.is_plain() else "json", json_rows.read_lines(content), content.note())
+            return Opened("lines" if content.is_plain() else "json", json_rows.read_lines(content))
         case "json_values":
-            return Opened("json", json_rows.read_values(content), content.note())
+            return Opened("json", json_rows.read_values(content))
 
 
 def split_paragraphs(text: str) -> list[str]:

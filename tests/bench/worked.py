@@ -27,8 +27,8 @@ The design, fixed before any test item was read:
                 their end is read on training rows, and that of sft on validation rows. That limit was set once base
                 and sft had been tested, and before either refined arm was.
 
-sft_own was added later, and its design fixed before it ran: sft_refined without guided solutions, as a local model gets
-it by default. It refines its own rows and learns in float32, which takes a core without bfloat16 about four hours.
+sft_own was added later, and its design fixed before it ran: sft on the model's own solutions alone, without guided ones
+and without the rows that it did not solve. It refines its own rows and learns in float32, in about two core hours.
 """
 
 import argparse
@@ -60,6 +60,7 @@ MARKED = re.compile(r"(?<=<!-- worked -->\n).*?(?=<!-- end -->)", re.DOTALL)
 MODEL, RULE = GRANITE, "number"
 OVERRIDES = ["evaluate.skill_items=all", "evaluate.max_tokens=512"]
 WITH_GUIDED = [*BFLOAT16, "graph.rewritten.unchecked=pass"]
+OWN_ALONE = ["graph.rewritten.fallback=drop", "graph.faithful.fallback=drop"]
 SEEN_ROWS, ROWS, TEST_ITEMS = 4000, 556, 600
 ARMS = (BASE, "sft", "sft_own", "sft_refined", "anchored")
 PIECES = ("refine", *ARMS)
@@ -86,7 +87,7 @@ def load_arm(arm):
     folder.mkdir(parents=True, exist_ok=True)
     for name, rows in zip(("train", "test"), draw_rows(), strict=True):
         (folder / f"{name}.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows), "utf-8")
-    settings = OVERRIDES if arm == "sft_own" else [*OVERRIDES, *WITH_GUIDED]
+    settings = [*OVERRIDES, *(OWN_ALONE if arm == "sft_own" else WITH_GUIDED)]
     written = refinery.init(folder / "train.jsonl", MODEL, to=folder, overrides=settings)
     refined = {"method": "sft", "data": written.train.methods["anchored"].data}
     method = refined if arm in ("sft_own", "sft_refined") else read_method(written, arm)
@@ -94,7 +95,7 @@ def load_arm(arm):
     changes |= {"name": f"worked-{arm}", "store": str(STORE)}
     assert {written.train.select.check, written.evaluate.own["test"].check} == {RULE}
     overrides = [f"{key}={format_value(value)}" for key, value in changes.items()]
-    return refinery.load_spec(written._file, [*settings, *overrides])
+    return refinery.load_spec(written._file, [*overrides, *settings])
 
 
 def refine_rows(arm="sft_refined"):

@@ -119,16 +119,6 @@ def test_what_else_differs_is_said(name: str, note: str) -> None:
     assert rewrite(suffix, expand(template, 0), answers, **dict(*keys))[1].notes[0].startswith(note)
 
 
-def test_a_code_page_stays_while_it_holds_the_answers() -> None:
-    table = "question;answer\r\nOù est la marée, près du phare?;{}\r\nÀ quelle heure déjeune-t-on?;Très tôt.\r\n"
-    given = table.format("Là-bas.").encode("cp1252")
-    assert rewrite(".csv", given, ["À côté."])[0] == table.format("À côté.").encode("cp1252")
-    data, written = rewrite(".csv", given, ["海"])
-    assert data == table.format("海").encode("utf-8-sig") and "UTF-8" in written.notes[0]
-    lines = '{"question": "Où est la marée, près du phare?", "answer": "%s"}\n{"note": "Très tôt, déjà."}\n'
-    assert rewrite(".jsonl", (lines % "Là").encode("cp1252"), ["海"])[0] == (lines % "\\u6d77").encode("cp1252")
-
-
 @pytest.mark.parametrize(("suffix", "unpack"), [(".bz2", bz2.open), (".xz", lzma.open), (".zst", open_zstd)])
 def test_the_name_says_whether_to_compress(suffix: str, unpack) -> None:
     Path("a.csv").write_text("question,answer\nq,a\n")

@@ -61,8 +61,8 @@ def write_delimited(content: Content, editor: Editor, to: Path) -> list[str]:
             added = None if not is_filled else "" if raw else APART
             if line:
                 edits.add((line, cells if new else None, bool(how), new, added, bool(raw) and editor.is_removed))
-        notes = save_like(_edit_records(content, edits, separator, adds_column=adds_column), content, to)
-    return notes + guard.list_notes()
+        save_like(_edit_records(content, edits, separator, adds_column=adds_column), content, to)
+    return guard.list_notes()
 
 
 def _edit_records(content: Content, edits: Spool, separator: str, *, adds_column: bool) -> Iterator[str]:

@@ -21,21 +21,17 @@ Located = tuple[Raw, Span | Cells]
 _LINE_BREAK = re.compile(r"[\r\n][ \t\r\n]*")
 
 
-def _needs_ascii(content: Content) -> bool:
-    """Escapes let a code page hold any letter."""
-    return uses_escapes(content.head) or not content.encoding.startswith("utf")
-
-
 # ---- lines
 
 
 def write_lines(content: Content, editor: Editor, to: Path) -> list[str]:
-    return save_like(edit_lines(content, editor), content, to)
+    save_like(edit_lines(content, editor), content, to)
+    return []
 
 
 def edit_lines(content: Content, editor: Editor) -> Iterator[str]:
     """Yield every line, blank and broken ones too."""
-    is_ascii, copied = _needs_ascii(content), 0
+    is_ascii, copied = uses_escapes(content.head), 0
     newline = "\n" if content.encoding.startswith("utf-8") else ""  # as read_lines counts them
     with io.TextIOWrapper(content.bytes(), content.encoding, "surrogateescape", newline=newline) as file:
         for place, raws in groupby(json_rows.read_lines(content), lambda raw: raw.place):
@@ -62,13 +58,15 @@ def edit_lines(content: Content, editor: Editor) -> Iterator[str]:
 
 def write_values(content: Content, editor: Editor, to: Path, *, whole: bool) -> list[str]:
     """An object that holds the rows becomes a bare array, unless it is wanted `whole`."""
-    (table, located), is_ascii = _open_values(content), _needs_ascii(content)
+    (table, located), is_ascii = _open_values(content), uses_escapes(content.head)
     if table is None:
-        return save_like((text for _, text in _edit_values(content, editor, located)), content, to)
+        save_like((text for _, text in _edit_values(content, editor, located)), content, to)
+        return []
     text, rows = _open_object(content, table, located)
     if whole:
         splices = _splice_rows(text, rows, editor, is_ascii=is_ascii, is_list=table.orient == "records")
-        return save_like(splice_text(text, sorted(splices) if table.orient == "columns" else splices), content, to)
+        save_like(splice_text(text, sorted(splices) if table.orient == "columns" else splices), content, to)
+        return []
     save_text(_format_array(_cut_rows(text, rows, editor, is_ascii=is_ascii)), to)
     return [f"{content.path} is written as a bare array{_name_left_out(text, table)}; --whole gives the object back"]
 
@@ -80,7 +78,7 @@ def edit_values_as_lines(content: Content, editor: Editor) -> tuple[bool, Iterat
     if table is None:
         rows = (text for is_row, text in _edit_values(content, editor, located) if is_row)
     else:
-        rows = _cut_rows(*_open_object(content, table, located), editor, is_ascii=_needs_ascii(content))
+        rows = _cut_rows(*_open_object(content, table, located), editor, is_ascii=uses_escapes(content.head))
     return table is not None, (_LINE_BREAK.sub(" ", row) + "\n" for row in rows)
 
 
@@ -93,7 +91,7 @@ def _open_values(content: Content) -> tuple[ObjectTable | None, Iterator[tuple[R
 
 def _edit_values(content: Content, editor: Editor, located: Iterable[tuple[Raw, Span]]) -> Iterator[tuple[bool, str]]:
     """Yield the new text in pieces, each with whether it is a row."""
-    at, is_ascii, has_row = 0, _needs_ascii(content), False
+    at, is_ascii, has_row = 0, uses_escapes(content.head), False
     with content.text() as file:
         for raw, (start, end) in located:
             gap, row, changes = file.read(start - at), file.read(end - start), editor.edit_row(raw)

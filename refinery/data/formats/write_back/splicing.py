@@ -6,8 +6,7 @@ from pathlib import Path
 from typing import TextIO
 
 from refinery.data import limits
-from refinery.data.content import MARKS, Content
-from refinery.records import Spool
+from refinery.data.content import Content
 
 type Changes = dict[str | int, Changes | str]
 """The new texts of a row, nested as the row is: {"messages": {3: {"content": "..."}}}."""
@@ -44,19 +43,6 @@ def save_text(pieces: Iterable[str], to: Path, codec: str = "utf-8", mark: bytes
         file.writelines(pieces)
 
 
-def save_like(pieces: Iterable[str], content: Content, to: Path) -> list[str]:
-    """Return a note if the encoding had to change."""
-    mark = next((mark for mark, _ in MARKS if content.head.startswith(mark)), b"")
-    codec = CODECS.get(mark, content.encoding)
-    if codec == "utf-8":
-        save_text(pieces, to, codec, mark)
-        return []
-    with Spool() as spool:
-        for piece in pieces:
-            spool.add(piece)
-        try:
-            save_text(spool, to, codec, mark)
-        except UnicodeEncodeError as error:
-            save_text(spool, to, mark=codecs.BOM_UTF8)  # without the mark, Excel takes UTF-8 for a code page
-            return [f"{content.path} is written as UTF-8, since its {codec} has no {error.object[error.start]!r}"]
-    return []
+def save_like(pieces: Iterable[str], content: Content, to: Path) -> None:
+    mark = next((mark for mark in CODECS if content.head.startswith(mark)), b"")
+    save_text(pieces, to, CODECS.get(mark, content.encoding), mark)

@@ -52,7 +52,8 @@ def write_paragraphs(content: Content, editor: Editor, to: Path) -> list[str]:
             parts[index] = part.replace(old, new.replace("\n", newline))
             joined += bool(gaps)
     note = f"{joined:,} new answers lost a line break, which would have begun another row"
-    return save_like(parts, content, to) + [note] * bool(joined)
+    save_like(parts, content, to)
+    return [note] * bool(joined)
 
 
 # ---- YAML
@@ -82,7 +83,8 @@ def write_yaml(content: Content, editor: Editor, to: Path) -> list[str]:
                 [patcher.remove_item(node, raw.place)] if editor.is_removed else patcher.splice_node(node, changes)
             )
 
-    return save_like(splice_text(text, splice_rows()), content, to)
+    save_like(splice_text(text, splice_rows()), content, to)
+    return []
 
 
 class _YamlPatcher:
