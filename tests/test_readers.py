@@ -8,6 +8,7 @@ import io
 import json
 import lzma
 import random
+import zipfile
 from collections.abc import Callable, Iterator
 from compression import zstd
 from pathlib import Path
@@ -155,6 +156,65 @@ def test_a_sheet_has_values_as_a_csv_file_would(tmp_path: Path) -> None:
     first, second = read(tmp_path / "a.xlsx")
     assert list(first.values()) == ["6 * 7?", "42", "2024-01-31", "TRUE"]
     assert list(second.values()) == ["1 / 4?", "0.25", "2024-01-31 09:30:00", "FALSE"]
+
+
+ACCOUNTING = '_("$"* #,##0.00_);_("$"* \\(#,##0.00\\);_("$"* "-"??_);_(@_)'
+SHOWN = [
+    (0.19, "0%", "19%"),
+    (0.1965, "0.0%", "19.7%"),
+    (1067, "00000", "01067"),
+    (12.5, '"$"0.00', "$12.50"),
+    (-12.5, "\\$0.00", "-$12.50"),
+    (1234.5, "#,##0.00\\ [$€-407]", "1,234.50 €"),
+    (1234567, "#,##0", "1,234,567"),
+    (2.675, "0.00", "2.68"),
+    (0.5, "#.0#", ".5"),
+    (12.5, ".00", "12.50"),
+    (0, "#,##0", "0"),
+    (5, ACCOUNTING, "$5.00"),
+    (-5, ACCOUNTING, "$(5.00)"),
+    (0, ACCOUNTING, "$-"),
+    (-3, "0;[Red]-0", "-3"),
+    (-3, "0.0;@", "-3.0"),
+    (5551234567, "(000) 000-0000", "(555) 123-4567"),
+    (1234567, '0.0,,"M"', "1.2M"),
+    (3, 'General" kg"', "3 kg"),
+    (1, '"yes";;"no"', "yes"),
+    (1234567890123456, "General", "1234567890123456"),
+    # these stay plain
+    (0.5, "# ?/?", "0.5"),
+    (12345.5, "0.00E+00", "12345.5"),
+    (7, "[<10]00;000", "7"),
+    (7, ";;;", "7"),
+    ("text", "0%", "text"),
+]
+
+
+def test_a_number_is_read_as_the_sheet_shows_it(tmp_path: Path) -> None:
+    book = pytest.importorskip("openpyxl").Workbook()
+    book.active.append(["question", "answer"])
+    for value, code, _ in SHOWN:
+        book.active.append([code, value])
+        book.active.cell(book.active.max_row, 2).number_format = code
+    book.save(tmp_path / "a.xlsx")
+    assert [tuple(row.values())[:2] for row in read(tmp_path / "a.xlsx")] == [each[1:] for each in SHOWN]
+
+
+def test_a_number_of_open_document_is_read_as_it_is_shown(tmp_path: Path) -> None:
+    def cell(text: str, attributes: str = 'office:value-type="string"') -> str:
+        return f"<table:table-cell {attributes}><text:p>{text}</text:p></table:table-cell>"
+
+    share = cell("19 %", 'office:value-type="percentage" office:value="0.19" table:number-columns-repeated="2"')
+    rows = [cell("question") + cell("answer") + cell("again"), cell("Tax?") + share]
+    table = "".join(f"<table:table-row>{row}</table:table-row>" for row in rows)
+    names = (f'xmlns:{each}="urn:oasis:names:tc:opendocument:xmlns:{each}:1.0"' for each in ("office", "table", "text"))
+    body = f'<office:body><office:spreadsheet><table:table table:name="a">{table}</table:table></office:spreadsheet>'
+    with zipfile.ZipFile(tmp_path / "a.ods", "w") as file:
+        file.writestr("mimetype", "application/vnd.oasis.opendocument.spreadsheet")
+        file.writestr("META-INF/manifest.xml", "<manifest/>")
+        content = f"<office:document-content {' '.join(names)}>{body}</office:body></office:document-content>"
+        file.writestr("content.xml", content)
+    assert read(tmp_path / "a.ods") == [{"question": "Tax?", "answer": "19 %", "again": "19 %"}]
 
 
 def test_a_merged_cell_is_in_each_of_its_rows(tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from evals.stats.means import Mean
 
 def holm(p_values: Sequence[float]) -> list[float]:
     """Holm's adjusted p values, in the order given: reject where one is at most the family's level."""
+    # written out, since statsmodels runs the garbage collector in each call, which takes long beside torch
     p = np.asarray(p_values, dtype=float)
     order = np.argsort(p, kind="stable")
     raised = np.minimum(1.0, np.maximum.accumulate(p[order] * (len(p) - np.arange(len(p)))))

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from refinery.data import Raw, limits
 from refinery.data.columns import is_header, names_label, tells
 from refinery.data.content import HEAD, Content
+from refinery.data.formats.number_formats import show_plain
 from refinery.errors import UserError, one_line
 
 SEPARATORS = ",;\t|"
@@ -136,6 +137,8 @@ class Sheet(NamedTuple):
     other_tables: list[str]
     other_sheets: list[str]
     """Hidden and empty ones too."""
+    lacks_formats: bool
+    """Its numbers are as they are stored, since the file's formats cannot be read."""
 
     def open_records(self, *, has_header: bool) -> Records:
         records: Iterator[Record] = ((number, row, "") for number, row in enumerate(self.cells, 1))
@@ -147,15 +150,19 @@ class Sheet(NamedTuple):
 def sheet(path: Path, *, has_header: bool = True) -> Iterator[Raw]:
     """Yield the rows of a workbook's first sheet with a table, every value as text."""
     chosen = load_sheet(path)
-    note = f'{path}: read its sheet "{chosen.name}" alone, not {", ".join(chosen.other_tables)}'
+    notes = []
+    if chosen.other_tables:
+        notes.append(f'{path}: read its sheet "{chosen.name}" alone, not {", ".join(chosen.other_tables)}')
+    if chosen.lacks_formats:
+        notes.append(f"{path}: numbers are read without their formats (0.19 for 19%); save it as .xlsx to keep these")
     for number, raw in enumerate(chosen.open_records(has_header=has_header).read_rows()):
-        yield raw._replace(note=note) if number == 0 and chosen.other_tables else raw
+        yield raw._replace(note="; ".join(notes)) if number == 0 and notes else raw
 
 
 def load_sheet(path: Path) -> Sheet:
     import python_calamine as calamine
 
-    from refinery.data.formats.workbooks import check_workbook
+    from refinery.data.formats.workbooks import check_workbook, show_numbers
 
     check_workbook(path)
     values, merged = {}, {}
@@ -167,7 +174,8 @@ def load_sheet(path: Path) -> Sheet:
                 merged[name] = shown.merged_cell_ranges
             except calamine.MergedCellsNotSupported:  # .ods
                 shown, merged[name] = book.get_sheet_by_name(name, load_merged_cells=False), []
-            values[name] = _unmerged(shown, merged[name])
+            values[name] = shown.to_python(skip_empty_area=False)
+            _repeat_merged(values[name], merged[name])
             del shown  # it holds every cell once more
     except (calamine.CalamineError, OSError) as error:
         raise UserError(f"{path}: no workbook that can be read: {one_line(error)}") from None
@@ -177,16 +185,18 @@ def load_sheet(path: Path) -> Sheet:
         raise UserError(f"{path}: no sheet has a header and a row under it")
     name = next((name for name, rows in cells.items() if tells(rows[_header(rows)])), next(iter(cells)))
     other_tables, other_sheets = ([each for each in names if each != name] for names in (cells, book.sheet_names))
-    return Sheet(path, name, values[name], cells[name], merged[name], other_tables, other_sheets)
+    formatted = show_numbers(path, name, values[name])
+    for (row, column), text in (formatted or {}).items():
+        cells[name][row][column] = text
+    _repeat_merged(cells[name], merged[name])
+    return Sheet(path, name, values[name], cells[name], merged[name], other_tables, other_sheets, formatted is None)
 
 
-def _unmerged(sheet: Any, merged: list[tuple[tuple[int, int], tuple[int, int]]]) -> list[list[Any]]:
-    """Return a sheet's values, repeating a merged cell in each row that it spans."""
-    rows: list[list[Any]] = sheet.to_python(skip_empty_area=False)
+def _repeat_merged(rows: list[list[Any]], merged: list[tuple[tuple[int, int], tuple[int, int]]]) -> None:
+    """Put a merged cell into each row that it spans."""
     for (top, left), (bottom, _) in merged:
         for row in rows[top + 1 : bottom + 1]:
             row[left : left + 1] = rows[top][left : left + 1]
-    return rows
 
 
 def _cells(row: list[Any]) -> list[str]:
@@ -198,14 +208,14 @@ def _cell(value: Any) -> str:
     if isinstance(value, bool):
         return str(value).upper()
     if isinstance(value, float):
-        return str(int(value)) if value.is_integer() and abs(value) < 1e15 else repr(value)
+        return show_plain(value)
     if isinstance(value, datetime.datetime) and value.time() == datetime.time():
         return value.date().isoformat()
     return str(value)
 
 
 def _layout(content: Content, usual: str) -> tuple[str, int, list[str]]:
-    """(separator, records above the header, header)."""
+    """(separator, records above the header, header). csv.Sniffer fails on about half of the files with long answers."""
     text = content.head.decode(content.encoding, "replace").removeprefix("\ufeff")
     hint = re.match(r"sep=(.)\r?\n", text)  # for Excel
     separators = [hint[1]] if hint else [usual, *SEPARATORS.replace(usual, "")]

@@ -1,4 +1,4 @@
-"""Refuse a workbook that is too large to load, before it is loaded.
+"""What calamine does not say of a workbook: whether it is too large to load, and how its numbers are shown.
 
 calamine allocates every cell between a sheet's first and last used one, and aborts the process if it cannot. So the
 last used row and column are first read from the archive, in one pass with little memory. An .xls sheet has at most
@@ -8,18 +8,22 @@ last used row and column are first read from the archive, in one pass with littl
 import re
 import zipfile
 import zlib
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import chain, product
 from pathlib import Path
-from typing import IO
+from typing import IO, Any
 from xml.etree import ElementTree
-from xml.parsers import expat
 
 from refinery.data import limits
+from refinery.data.formats.number_formats import BUILT_IN, show_number
 from refinery.errors import UserError
 
 USED_CELL = re.compile(rb"""<(?:\w+:)?c\s[^<>]*?\br=["']([A-Z]{1,3})(\d{1,10})["'][^<>]*(?<!/)>(?!</)""")
 """A cell with content; one that is only formatted has none, and calamine skips it."""
+STYLED_CELL = re.compile(rb"""<(?:\w+:)?c(?=[^<>]*\ss=["'](\d+))[^<>]*\sr=["']([A-Z]{1,3})(\d{1,10})["']""")
+TABLE, OFFICE = (f"{{urn:oasis:names:tc:opendocument:xmlns:{name}:1.0}}" for name in ("table", "office"))
 BINARY_ROW, BINARY_CELLS = 0, range(2, 12)
 """Record types of .xlsb: BrtRowHdr, and BrtCellRk to BrtFmlaError. Each begins with its row or column, from 0."""
 
@@ -29,7 +33,7 @@ Extent = tuple[str, int, int]
 
 def check_workbook(path: Path) -> None:
     """Raise UserError if the workbook is over a limit. A damaged one passes: its reader says what is wrong."""
-    damaged = zipfile.BadZipFile, zlib.error, ElementTree.ParseError, expat.ExpatError
+    damaged = zipfile.BadZipFile, zlib.error, ElementTree.ParseError
     with suppress(*damaged, KeyError, ValueError, NotImplementedError), zipfile.ZipFile(path) as archive:
         unpacked = sum(member.file_size for member in archive.infolist())
         limits.check_unpacked(unpacked, path.stat().st_size, str(path), "save its sheet as CSV")
@@ -46,7 +50,10 @@ def _extents(archive: zipfile.ZipFile) -> Iterator[Extent]:
     names = archive.namelist()
     if "content.xml" in names:
         with archive.open("content.xml") as file:
-            yield from _open_document_extents(file)
+            widths = Counter[str]()
+            for sheet, rows, columns, _ in _list_open_cells(file):
+                widths[sheet] = max(widths[sheet], columns.stop)
+                yield sheet, rows.stop, widths[sheet]
     elif "xl/workbook.xml" in names:
         for sheet, member in list_visible_sheets(archive):
             with archive.open(member) as file:
@@ -67,13 +74,19 @@ def list_visible_sheets(archive: zipfile.ZipFile) -> Iterator[tuple[str, str]]:
             yield sheet.attrib["name"], "xl/" + targets[ids[0]].removeprefix("/").removeprefix("xl/")
 
 
-def _xml_extent(file: IO[bytes]) -> tuple[int, int]:
-    rows, letters, overlap = 0, set[bytes](), b""
+def _find_cells(pattern: re.Pattern[bytes], file: IO[bytes]) -> Iterator[list[tuple[bytes, ...]]]:
+    """Yield the matches of each chunk. One near its end may come twice."""
+    overlap = b""
     while chunk := file.read(limits.CHUNK):
-        cells = USED_CELL.findall(overlap + chunk)
+        yield pattern.findall(overlap + chunk)
+        overlap = chunk[-500:]
+
+
+def _xml_extent(file: IO[bytes]) -> tuple[int, int]:
+    rows, letters = 0, set[bytes]()
+    for cells in _find_cells(USED_CELL, file):
         rows = max([rows, *(int(row) for _, row in cells)])
         letters.update(column for column, _ in cells)
-        overlap = chunk[-500:]
     return rows, max((number_column(each.decode()) for each in letters), default=0)
 
 
@@ -100,27 +113,70 @@ def _variable_integer(file: IO[bytes]) -> int | None:
     return value
 
 
-def _open_document_extents(file: IO[bytes]) -> list[Extent]:
-    """OpenDocument gives no cell's position, only how often a row or a cell is repeated."""
-    extents: list[Extent] = []
-    row = column = 0
+def _list_open_cells(file: IO[bytes]) -> Iterator[tuple[str, range, range, ElementTree.Element]]:
+    """Yield (sheet, rows, columns, cell) for the cells with a value. OpenDocument gives no cell's position, only how
+    often a row or a cell is repeated."""
+    sheet, rows, columns = "", range(0), range(0)
+    for event, element in ElementTree.iterparse(file, ("start", "end")):
+        match event, element.tag.removeprefix(TABLE):
+            case "start", "table":
+                sheet, rows = element.get(f"{TABLE}name", ""), range(0)
+            case "start", "table-row":
+                rows, columns = range(rows.stop, rows.stop + _count_repeats(element, "rows")), range(0)
+            case "end", "table-row":
+                element.clear()
+            case "end", "table-cell" | "covered-table-cell":
+                columns = range(columns.stop, columns.stop + _count_repeats(element, "columns"))
+                if f"{OFFICE}value-type" in element.attrib:
+                    yield sheet, rows, columns, element
 
-    def start(tag: str, attributes: dict[str, str]) -> None:
-        nonlocal row, column
-        if tag == "table:table":
-            row = 0
-            extents.append((attributes.get("table:name", ""), 0, 0))
-        elif tag == "table:table-row":
-            row, column = row + int(attributes.get("table:number-rows-repeated", 1)), 0
-        elif tag in ("table:table-cell", "table:covered-table-cell"):
-            column += int(attributes.get("table:number-columns-repeated", 1))
-            if "office:value-type" in attributes and extents:
-                extents[-1] = extents[-1][0], row, max(column, extents[-1][2])
 
-    parser = expat.ParserCreate()
-    parser.StartElementHandler = start
-    parser.ParseFile(file)
-    return extents
+def _count_repeats(element: ElementTree.Element, what: str) -> int:
+    return int(element.get(f"{TABLE}number-{what}-repeated", 1))
+
+
+def show_numbers(path: Path, sheet: str, values: list[list[Any]]) -> dict[tuple[int, int], str] | None:
+    """Return the texts of a sheet's formatted numbers, by row and column from 0. None for .xls and .xlsb."""
+    numbers = {
+        (row, column): float(value)
+        for row, cells in enumerate(values)
+        if cells.count("") < len(cells)
+        for column, value in enumerate(cells)
+        if type(value) in (int, float)
+    }
+    if not numbers:
+        return {}
+    with suppress(zipfile.BadZipFile), zipfile.ZipFile(path) as archive:
+        if "content.xml" in archive.namelist():
+            return {place: text for place, text in _list_open_texts(archive, sheet) if place in numbers}
+        if "xl/workbook.xml" in archive.namelist():
+            codes = _list_format_codes(archive, sheet)
+            return {place: show_number(numbers[place], code) for place, code in codes if place in numbers}
+    return None
+
+
+def _list_open_texts(archive: zipfile.ZipFile, sheet: str) -> Iterator[tuple[tuple[int, int], str]]:
+    """OpenDocument stores what it shows."""
+    with archive.open("content.xml") as file:
+        for name, rows, columns, cell in _list_open_cells(file):
+            if name == sheet and (shown := cell.find("{*}p")) is not None:
+                yield from ((place, "".join(shown.itertext())) for place in product(rows, columns))
+
+
+def _list_format_codes(archive: zipfile.ZipFile, sheet: str) -> Iterator[tuple[tuple[int, int], str]]:
+    if "xl/styles.xml" not in archive.namelist():
+        return
+    styles = ElementTree.fromstring(archive.read("xl/styles.xml"))
+    stated = {each.get("numFmtId", ""): each.get("formatCode", "") for each in styles.iterfind("{*}numFmts/*")}
+    known = BUILT_IN | stated
+    ids = (each.get("numFmtId", "") for each in styles.iterfind("{*}cellXfs/*"))
+    codes = {style: known[each] for style, each in enumerate(ids) if each in known}
+    if not codes:
+        return
+    with archive.open(dict(list_visible_sheets(archive))[sheet]) as file:
+        for style, column, row in chain.from_iterable(_find_cells(STYLED_CELL, file)):
+            if code := codes.get(int(style)):
+                yield (int(row) - 1, number_column(column.decode()) - 1), code
 
 
 def name_column(column: int) -> str:

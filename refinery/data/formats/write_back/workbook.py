@@ -31,6 +31,7 @@ CELL_CHARACTERS = 32_767
 _ROW, _CELL = (re.compile(rf"<((?:\w+:)?){tag}\b([^<>]*?)(?:/>|>(.*?)</\1{tag}>)", re.DOTALL) for tag in ("row", "c"))
 """Groups: the namespace's prefix, the attributes, the content."""
 _REFERENCE = re.compile(r"""\sr=["']([A-Z]*)(\d+)""")
+_NUMBER = re.compile(r"-?[^\w=+@]?[\d.,]+(?:e[+-]\d+| ?\W)?")
 _STYLE = re.compile(r"""\ss=["']\d+["']""")
 _FORMULA = re.compile(r"<(?:\w+:)?f[\s/>]")
 _STRING = re.compile(rb"<((?:\w+:)?)si\b[^<>]*?(?:/>|>.*?</\1si>)", re.DOTALL)
@@ -61,8 +62,8 @@ def write_sheet(content: Content, editor: Editor, to: Path) -> list[str]:
     with Spool() as rows:
         for last, cells, raw in _list_rows(table):
             new = number_changes(raw, cells, editor.edit_row(raw)) if raw else {}
-            # a number may begin with a minus
-            texts = {index: value for index, value in enumerate(sheet.values[last - 1]) if isinstance(value, str)}
+            values = sheet.values[last - 1]
+            texts = {index: cell for index, cell in enumerate(cells) if not _is_number(values[index], cell)}
             row = [*cells, "" if raw else APART]
             for index, text in (texts | new).items():
                 row[index] = guard.protect(text)
@@ -78,11 +79,16 @@ def write_sheet(content: Content, editor: Editor, to: Path) -> list[str]:
         f"other sheets ({list_some(sheet.other_sheets)})": sheet.other_sheets,
         f"rows above the header ({titles:,})": titles,
         f"empty rows ({last - count - titles:,})": last - count - titles,
-        "formulas (their results stay), error values, formats, links and comments": True,
+        "formulas (their results stay), error values, styles, links and comments": True,
     }
     cure = "--whole gives the workbook back" if can_write_whole(content.path) else "--whole keeps all of an .xlsx"
     without = ", ".join(what for what, is_there in left_out.items() if is_there)
     return [f'the sheet "{sheet.name}" is written as CSV, without {without}; {cure}', *guard.list_notes()]
+
+
+def _is_number(value: object, shown: str) -> bool:
+    """It may begin with a minus. Its format may also add any text to it."""
+    return not isinstance(value, str) and bool(_NUMBER.fullmatch(shown))
 
 
 # ---- whole
