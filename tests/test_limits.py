@@ -163,7 +163,8 @@ def test_a_stray_cell_of_a_workbook_is_named_unless_it_is_only_formatted_or_hidd
 
 
 ODS = """<office:document-content xmlns:office="urn:oasis:names:tc:opendocument:xmlns:office:1.0"
-xmlns:table="urn:oasis:names:tc:opendocument:xmlns:table:1.0"><table:table table:name="Notes"><table:table-row table:number-rows-repeated="999998"/>
+xmlns:table="urn:oasis:names:tc:opendocument:xmlns:table:1.0">
+<table:table table:name="Notes"><table:table-row table:number-rows-repeated="999998"/>
 <table:table-row><table:table-cell table:number-columns-repeated="27"/><table:table-cell office:value-type="string"/>
 <table:table-cell table:number-columns-repeated="900"/></table:table-row></table:table></office:document-content>"""
 XLSB = b"\x91\x01\x00" + b"".join(struct.pack("<BBI", kind, 4, at) for kind, at in [(0, 999_998), (7, 27), (1, 900)])

@@ -125,9 +125,9 @@ class Memory:
         self._done, self._ended = self._done + 1, max(self._ended - 1, 0)
         self._report_progress()
 
-    def _count_ended(self, tokens: int, ended_lengths: Sequence[int]) -> None:
-        if ended_lengths:
-            self._ended += len(ended_lengths)
+    def _count_ended(self, tokens: int, ended: int) -> None:
+        if ended:
+            self._ended += ended
             self._report_progress()
 
     def _report_progress(self) -> None:

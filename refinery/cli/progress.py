@@ -1,8 +1,7 @@
 """Terminal display of a run: live progress and the final summary.
 
-A terminal shows a bar for each step and download. A model in this process also counts its tokens, and the time left is
-estimated from them once enough answers have ended. Piped output has a line for each finished task, and at most one
-every 30 s for running work.
+A terminal shows a bar for each step and download. A model in this process also counts its tokens. Piped output has a
+line for each finished task, and at most one every 30 s for running work.
 """
 
 from __future__ import annotations
@@ -150,19 +149,15 @@ class Display(progress.Progress):
         grid.add_column(no_wrap=True)
         grid.add_column(overflow="ellipsis", no_wrap=True, ratio=1)
         below: list[Text] = []
-        with self.lock:
-            for task in list(self.tasks.values())[-12:]:
-                bar = ProgressBar(total=max(task.total, 1), completed=task.done, width=16)
-                grid.add_row(Text(task.name), bar, Text(task.count()), Text(task.pace()))
-                if task.ended is None:
-                    below = [Text(f"  {note}", style="dim", overflow="ellipsis", no_wrap=True) for note in task.notes]
-            if not below and self.doing:
-                below = [Text(self.doing, style="dim")]
-        whole = Table.grid(expand=True)
-        whole.add_row(grid)
-        for line in below:
-            whole.add_row(line)
-        return whole
+        for task in self.bars.tasks[-12:]:
+            bar = ProgressBar(total=task.total or 1, completed=task.completed, width=16)
+            count, pace = progress.describe_count(task), progress.describe_pace(task)
+            grid.add_row(Text(task.description), bar, Text(count), Text(pace))
+            if not task.finished:
+                below = [Text(f"  {note}", "dim", overflow="ellipsis", no_wrap=True) for note in task.fields["notes"]]
+        if not below and self.doing:
+            below = [Text(self.doing, style="dim")]
+        return Group(grid, *below)
 
 
 def _print_prose(out: Console, text: str, style: str = "") -> None:

@@ -7,11 +7,13 @@ import shutil
 import sys
 import threading
 import time
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+
+from rich.progress import Progress as Bars
+from rich.progress import Task
 
 from refinery.errors.terminal import printable, wrap_prose
 from refinery.models.local import meter
@@ -29,16 +31,6 @@ LINE_SECONDS = 30.0
 """Minimum seconds between any line and the next one about running work."""
 SILENT_SECONDS = 30.0
 """After this long without a line, log what is running; the wait doubles for each further line."""
-WINDOW_SECONDS = 20.0
-"""Rates are averaged over this many recent seconds."""
-WINDOW_STEPS = 64
-"""And over this many steps of a run that ends by itself, since it pauses after every few to read its rows."""
-SILENCE = 4.0
-"""Report no rate once the elapsed time exceeds this multiple of the time span in which progress arrived."""
-BURST_SECONDS = 1.0
-"""A batch's rows end within this time, and its first row alone says nothing of the rate."""
-ENDED_SHARE = 0.25
-"""Share of the generated tokens that must be in finished answers before their length is estimated."""
 MEGABYTES = "MB"
 
 
@@ -62,115 +54,34 @@ def tokens(value: float | None) -> str:
     return f"{value:.0f}"
 
 
-@dataclass(slots=True)
-class Generation:
-    """What a model in this process has generated for a task."""
-
-    started: float
-    """When the first tokens came."""
-    done_before: int
-    """The task's count at that time."""
-    tokens: int = 0
-    ended: int = 0
-    """Finished answers."""
-    ended_tokens: int = 0
-
-    def rate(self) -> float:
-        """Tokens per second; 0 in the first second."""
-        return self.tokens / passed if (passed := time.monotonic() - self.started) >= 1 else 0.0
-
-    def seconds_left(self, begun: int, total: int, in_flight: int) -> float:
-        """Estimate from tokens, since a batch's answers advance together and end in a burst; 0 if unknown."""
-        if not self.ended or self.ended_tokens < ENDED_SHARE * self.tokens or not (rate := self.rate()):
-            return 0.0
-        # Short answers end first: their mean is too low, and all tokens over the finished answers too high.
-        length = math.sqrt(self.ended_tokens * self.tokens) / self.ended
-        if begun == self.done_before:
-            return 0.0
-        answers_per_row = (self.ended + in_flight) / (begun - self.done_before)
-        answers = self.ended + in_flight + (total - begun) * answers_per_row
-        return max(answers * length - self.tokens, 0.0) / rate
+def describe_count(task: Task) -> str:
+    """ "60/100", or "60/100 MB" for a download."""
+    return f"{task.completed:,}/{task.total:,}" + (f" {MEGABYTES}" if task.fields["unit"] == MEGABYTES else "")
 
 
-@dataclass(slots=True)
-class Task:
-    """One running task. Rates cover the last WINDOW_SECONDS, or the entire task if it is younger."""
+def describe_pace(task: Task) -> str:
+    """ "38 rows/s, 1 min 40 s left", after the tokens that this process has generated for it."""
+    words = []
+    if task.fields["tokens"] and not task.finished:
+        words.append(f"{task.fields['tokens']:,} tokens")
+    if task.speed and task.fields["unit"]:
+        words.append(_format_rate(task.speed, task.fields["unit"]))
+    if task.finished_time is not None:
+        words.append(f"took {seconds(task.finished_time)}")
+    elif task.time_remaining:
+        words.append(f"{'up to ' * task.fields['may_end_early']}{seconds(task.time_remaining)} left")
+    return ", ".join(words)
 
-    name: str
-    total: int = 0
-    done: int = 0
-    notes: list[str] = field(default_factory=list)
-    unit: str = ""
-    started: float = field(default_factory=time.monotonic)
-    ended: float | None = None
-    samples: deque[tuple[float, int, int]] = field(default_factory=deque)
-    generation: Generation | None = None
-    in_flight: int = 0
-    may_end_early: bool = False
-    begun: int = 0
-    """Rows that were done or running at some time. A step on all rows counts none as done until its end."""
 
-    def note(self, done: int, total: int, spent: int = 0, in_flight: int = 0) -> None:
-        now = time.monotonic()
-        if done < self.done:  # a new task under the same name, such as the next benchmark
-            self.started, self.ended, self.generation, self.begun = now, None, None, 0
-            self.samples.clear()
-        self.done, self.total, self.in_flight = done, total, in_flight
-        self.begun = min(max(self.begun, done + in_flight), total)
-        self.ended = (self.ended or now) if done >= total else None
-        new = not self.samples or self.samples[-1][1:] != (done, spent)
-        if new and (not self.samples or now - self.samples[-1][0] > 0.2 or done >= total):
-            self.samples.append((now, done, spent))
-        fewest = WINDOW_STEPS if self.may_end_early else 2
-        while len(self.samples) > fewest and now - self.samples[1][0] > WINDOW_SECONDS:
-            self.samples.popleft()
-
-    def rates(self) -> tuple[float, float]:
-        """Return (rows, tokens) per second; 0 if unknown, as when only cached results came and then nothing."""
-        if len(self.samples) < 2:
-            return 0.0, 0.0
-        (start, rows, spent), (last, *now) = self.samples[0], self.samples[-1]
-        passed = (self.ended or time.monotonic()) - start
-        passed = max(passed, last - start)
-        is_burst_starting = now[0] - rows == 1 and self.in_flight > 1 and time.monotonic() - last < BURST_SECONDS
-        if is_burst_starting or passed > SILENCE * (last - start):
-            return 0.0, 0.0
-        return ((now[0] - rows) / passed, (now[1] - spent) / passed) if passed > 0 else (0.0, 0.0)
-
-    def pace(self) -> str:
-        """ "38 rows/s, 1 min 40 s left"; while this process generates, "4,200 tokens, 85 tokens/s, 50 s left"."""
-        rows, _ = self.rates()
-        generated = [f"{self.generation.tokens:,} tokens"] if self.generation and self.ended is None else []
-        if self.generation and generated and self.unit:
-            rate, left = self.generation.rate(), self.generation.seconds_left(self.begun, self.total, self.in_flight)
-            generated += [_format_rate(rate, "tokens")] if rate else []
-            return ", ".join(generated + ([f"{seconds(left)} left"] if left else []))
-        words = [_format_rate(rows, self.unit)] if rows and self.unit else generated
-        if self.ended is not None:
-            words.append(f"took {seconds(self.ended - self.started)}")
-        elif rows and (left := self._seconds_left(rows)) > 0:
-            words.append(f"{'up to ' * self.may_end_early}{seconds(left)} left")
-        return ", ".join(words)
-
-    def _seconds_left(self, rate: float) -> float:
-        if self.unit:
-            return (self.total - self.done) / rate
-        # A checkpoint or a step takes long, and the estimate must not rise while it is worked on.
-        (start, before, _), (last, done, _) = self.samples[0], self.samples[-1]
-        return (self.total - self.done) * (last - start) / (done - before) - (time.monotonic() - last)
-
-    def count(self) -> str:
-        """ "60/100", or "60/100 MB" for a download."""
-        return f"{self.done:,}/{self.total:,}" + (f" {MEGABYTES}" if self.unit == MEGABYTES else "")
-
-    def words(self) -> str:
-        """ "rewritten 60/100, 38 rows/s, 1 s left, 120 requests"."""
-        count = self.count() if self.total else f"no {self.unit}" if self.unit else "nothing to do"
-        return ", ".join([f"{self.name} {count}", *filter(None, [self.pace()]), *self.notes])
+def _describe_task(task: Task) -> str:
+    """ "rewritten 60/100, 38 rows/s, 1 s left, 120 requests"."""
+    unit = task.fields["unit"]
+    count = describe_count(task) if task.total else f"no {unit}" if unit else "nothing to do"
+    return ", ".join(filter(None, [f"{task.description} {count}", describe_pace(task), *task.fields["notes"]]))
 
 
 def _format_rate(per_second: float, unit: str) -> str:
-    """0.02 rows/s, 3.5 rows/s, 1,200 tokens/s: slow work must not look as if it stood still."""
+    """0.02 rows/s, 3.5 rows/s, 1,200 rows/s: slow work must not look as if it stood still."""
     digits = ".1g" if per_second < 0.1 else ".1f" if per_second < 10 else ",.0f"
     return f"{per_second:{digits}} {unit}/s"
 
@@ -196,10 +107,11 @@ class Progress:
         self.stage = ""
         self.doing = ""
         """The current activity, until a task reports it: "reading the rows of fused"."""
-        self.tasks: dict[str, Task] = {}
+        self.bars = Bars(speed_estimate_period=math.inf, get_time=time.monotonic, disable=True)
+        """It counts, and estimates the time left. No period limits that, since one batch may take very long."""
         self.budgeted: set[str] = set()
         """Names of the tasks whose total is a budget."""
-        self.lock = threading.Lock()
+        self._lock = threading.Lock()
         self._heard = self._last_line = time.monotonic()
         self._said = ""
         self._current: Task | None = None
@@ -208,7 +120,9 @@ class Progress:
     @contextmanager
     def during(self, stage: str) -> Iterator[None]:
         """Attribute all progress within the block to this stage."""
-        self.stage, self.doing, self.tasks, self._heard = stage, "", {}, time.monotonic()
+        self.stage, self.doing, self._heard = stage, "", time.monotonic()
+        for task_id in self.bars.task_ids:
+            self.bars.remove_task(task_id)
         self._current, over = None, threading.Event()
         threading.Thread(target=self._break_silence, args=[over], name="progress", daemon=True).start()
         try:
@@ -227,10 +141,9 @@ class Progress:
 
     def step(self, step: StepProgress) -> None:
         """Report the progress of a graph step; the callback for run_graph."""
-        usage, self.doing = step.usage, ""  # the sources have been read
-        spent = usage.prompt_tokens + usage.completion_tokens
-        notes = [_fates(step.counts), _usage(step)]
-        self._note(step.name, step.done, step.total, notes, spent, unit="rows", in_flight=usage.in_flight)
+        self.doing = ""  # the sources have been read
+        notes, is_stored = [_fates(step.counts), _usage(step)], bool(step.usage.cached and not step.usage.sent)
+        self._note(step.name, step.done, step.total, notes, unit="rows", is_stored=is_stored)
 
     def note(self, text: str) -> None:
         """Log a permanent line."""
@@ -252,39 +165,48 @@ class Progress:
 
     def _download(self, name: str, done: int, total: int) -> None:
         name, whole = f"downloading {name.rpartition('/')[2]}", math.ceil(total / 1e6)
-        self._note(name, whole if done >= total else int(done / 1e6), whole, [], unit=MEGABYTES)
+        task = self._note(name, whole if done >= total else int(done / 1e6), whole, [], unit=MEGABYTES)
         if done >= total:  # its long name would crowd the other tasks' lines
-            with self.lock:
-                self.tasks.pop(name, None)
+            self.bars.remove_task(task.id)
 
-    def _count_tokens(self, count: int, ended_lengths: Sequence[int]) -> None:
-        with self.lock:
-            if (task := self._current) is None or task.ended is not None:
-                return
-            generation = task.generation = task.generation or Generation(time.monotonic(), task.done)
-            generation.tokens += count
-            generation.ended += len(ended_lengths)
-            generation.ended_tokens += sum(ended_lengths)
-        self._log(task)
+    def _count_tokens(self, count: int, ended: int) -> None:
+        if (task := self._current) and not task.finished:
+            task.fields["tokens"] += count
+            self._log(task)
 
     def _note(
-        self, name: str, done: int, total: int, notes: list[str], spent: int = 0, unit: str = "", in_flight: int = 0
-    ) -> None:
-        with self.lock:
-            task = self.tasks.setdefault(name, Task(name, unit=unit, may_end_early=name in self.budgeted))
-            was_done = task.ended is not None
-            task.note(done, total, spent, in_flight)
-            task.notes = [note for note in notes if note]
+        self, name: str, done: int, total: int, notes: list[str], unit: str = "", *, is_stored: bool = False
+    ) -> Task:
+        """`is_stored`: the store had all that is done, so it says nothing of the rate."""
+        with self._lock:
+            task = next((each for each in self.bars.tasks if each.description == name), None)
+            if task is None or done < task.completed or total != task.total:  # such as the next benchmark
+                task = self._begin_task(name, done, total, unit, task)
+            elif is_stored and task.completed < done < total:
+                task = self._begin_task(name, done, total, unit, task)
+            was_finished = task.finished
+            if done > task.completed or done >= total:
+                self.bars.advance(task.id, done - task.completed)
+            task.fields["notes"] = list(filter(None, notes))
             self._current = self._current if unit == MEGABYTES else task
-            if spent and task.notes and not task.generation and (speed := task.rates()[1]):
-                task.notes[-1] += f", {_format_rate(speed, 'tokens')}"
-        self._log(task, just_ended=done >= total and not was_done)
+        self._log(task, just_ended=task.finished and not was_finished)
+        return task
+
+    def _begin_task(self, name: str, done: int, total: int, unit: str, earlier: Task | None) -> Task:
+        if earlier:
+            self.bars.remove_task(earlier.id)
+        task_id = self.bars.add_task(
+            name, total=total, completed=done, unit=unit, notes=[], tokens=0, may_end_early=name in self.budgeted
+        )
+        if done < total:
+            self.bars.advance(task_id, 0)  # so that the wait for the first rows counts in their rate
+        return self.bars.tasks[-1]
 
     def _log(self, task: Task, just_ended: bool = False) -> None:
         now = time.monotonic()
         if self.lines and (just_ended or now - max(self._last_line, self._heard) >= LINE_SECONDS):
             self._last_line = now
-            if (words := f"{self.stage}: {task.words()}") != self._said:
+            if (words := f"{self.stage}: {_describe_task(task)}") != self._said:
                 self.note(words)
             self._said = words
 
@@ -297,8 +219,7 @@ class Progress:
             elif silent > patience:
                 while patience < silent:  # more than once if the machine has slept
                     patience *= 2
-                with self.lock:
-                    under_way = [task.words() for task in self.tasks.values() if task.ended is None]
+                under_way = [_describe_task(task) for task in self.bars.tasks if not task.finished]
                 self._last_line = time.monotonic()
                 self.say(f"{self.stage}: still at {'; '.join(under_way) or self.doing or 'work'} ({seconds(silent)})")
 

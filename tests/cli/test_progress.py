@@ -1,8 +1,6 @@
 """What a run shows while it works: tokens, time left, downloads, and the bars of libraries."""
 
-import heapq
 import io
-import random
 import re
 import sys
 from pathlib import Path
@@ -15,11 +13,9 @@ from tqdm import tqdm
 
 from refinery.cli.printing import TextConsole
 from refinery.cli.progress import Display
-from refinery.graph.run import StepProgress
-from refinery.models.cache import Counts
 from refinery.models.local import meter
 from refinery.models.quiet import late_bar
-from refinery.pipeline.progress import Progress, Task
+from refinery.pipeline.progress import Progress, describe_pace
 from tests.tiny import tiny_model
 
 
@@ -46,49 +42,41 @@ def screen(monkeypatch: pytest.MonkeyPatch) -> io.StringIO:
     return written
 
 
-@pytest.mark.parametrize(("rows", "shortest"), [(30, 2), (60, 2), (60, 150), (400, 20)])
-def test_time_left_is_near_the_truth_while_a_batch_is_generated(clock: list[float], rows: int, shortest: int) -> None:
-    """A decoder of 32 slots at 50 tokens a second, simulated; one answer may end long before the rest."""
-    lengths = [shortest, *random.Random(1).choices(range(max(shortest, 60), 200), k=rows - 1)]
-    end = clock[0] + sum(lengths) / 50
-    progress, state = Progress(lambda line: None), StepProgress("rewritten", "rewrite", rows)
-    waiting, running, errors, step = list(lengths), list[tuple[int, int]](), [], 0
-    with progress.during("refine"):
-        while waiting or running:
-            state.usage = Counts(in_flight=min(rows - state.done, 128))
-            progress.step(state)
-            while waiting and len(running) < 32:
-                heapq.heappush(running, (step + waiting[0], waiting.pop(0)))
-            step, clock[0], width = step + 1, clock[0] + len(running) / 50, len(running)
-            if said := re.search(r"(?:(\d+) min )?([\d.]+) s left", progress.tasks["rewritten"].pace()):
-                errors.append(abs(clock[0] + 60 * int(said[1] or 0) + float(said[2]) - end))
-            ended = [heapq.heappop(running)[1] for _ in range(sum(last <= step for last, _ in running))]
-            meter.report_tokens(width, ended)
-            state.done += len(ended)
-    assert len(errors) > 10 and max(errors) < 1.2 * (end - 100)
+def read_pace(progress: Progress) -> str:
+    return describe_pace(progress.bars.tasks[-1])
 
 
 def test_time_left_holds_steady_through_the_pauses_of_a_slow_training_run(clock: list[float]) -> None:
     """Steps of 10 seconds, and 40 more after every eighth: 15 on average."""
-    task = Task("train", may_end_early=True)
+    progress = Progress(lambda line: None)
+    progress.budgeted.add("train")
     for step in range(1, 121):
         clock[0] += 10 + 40 * (step % 8 == 0)
-        task.note(step, 150)
+        progress.update("train", step, 150)
         if step > 16:
-            (minutes, rest), *_ = re.findall(r"up to (\d+) min (\d+) s left", task.pace())
+            (minutes, rest), *_ = re.findall(r"up to (\d+) min (\d+) s left", read_pace(progress))
             assert 60 * int(minutes) + int(rest) == pytest.approx(15 * (150 - step), rel=0.15)
 
 
-@pytest.mark.parametrize(("done", "left"), [(20, "10 min 4 s left"), (1, "4 h 56 min left")])
-def test_no_time_left_is_told_from_the_first_row_of_a_batch(clock: list[float], done: int, left: str) -> None:
-    task = Task("likeliest", unit="rows")
-    task.note(0, 60, in_flight=60)
+def test_the_wait_for_a_batch_counts_in_the_rate_of_its_rows(clock: list[float]) -> None:
+    progress = Progress(lambda line: None)
+    progress.requests("judging", 0, 60)
     clock[0] += 300
-    task.note(1, 60, in_flight=59)
-    assert task.pace() == ""
-    clock[0] += 2
-    task.note(done, 60, in_flight=60 - done)
-    assert task.pace().endswith(left)
+    assert read_pace(progress) == ""
+    for done in range(1, 21):
+        progress.requests("judging", done, 60)
+    assert read_pace(progress) == "0.07 requests/s, 10 min 0 s left"
+
+
+def test_a_task_that_begins_anew_counts_from_there(clock: list[float]) -> None:
+    """One benchmark after the other goes under one name."""
+    progress = Progress(lambda line: None)
+    progress.update("validate", 400, 400)
+    progress.update("validate", 1, 51)
+    assert read_pace(progress) == ""
+    clock[0] += 10
+    progress.update("validate", 26, 51)
+    assert read_pace(progress) == "10 s left" and len(progress.bars.tasks) == 1
 
 
 def test_a_log_counts_tokens_and_has_a_line_every_half_minute_at_most(clock: list[float]) -> None:
@@ -107,7 +95,7 @@ def test_a_log_counts_tokens_and_has_a_line_every_half_minute_at_most(clock: lis
         (45, "a warning"),
         (75, "evaluate: checkpoints 0/2, 675 tokens, base: essays 0/9"),
     ]
-    assert progress.tasks["checkpoints"].pace() == "891 tokens"
+    assert read_pace(progress) == "891 tokens"
 
 
 @pytest.mark.parametrize("options", [{}, {"repetition_penalty": 1.3}], ids=["our decoder", "lm-eval's"])

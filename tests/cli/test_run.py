@@ -6,7 +6,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections import Counter, deque
+from collections import Counter
 from pathlib import Path
 from unittest import mock
 
@@ -17,7 +17,7 @@ from refinery.cli.progress import Display
 from refinery.errors.terminal import wrap_prose
 from refinery.graph.run import StepProgress, StepResult
 from refinery.models.cache import Counts
-from refinery.pipeline.progress import Generation, Progress, Task, describe
+from refinery.pipeline.progress import Progress, describe
 from refinery.pipeline.run import losses, run
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
@@ -157,17 +157,17 @@ def watched(monkeypatch):
     return now, lines, progress
 
 
-def test_rates_are_of_the_last_seconds_and_what_is_left_follows(watched):
+def test_what_is_left_follows_from_the_mean_rate(watched):
     now, lines, progress = watched
     state = StepProgress("rewritten", "rewrite", 1000)
     for second in range(61):  # 5 rows a second for 20 s, then 10
         now[0] = 100.0 + second
         state.done = 5 * second if second <= 20 else 100 + 10 * (second - 20)
         state.counts = Counter({("changed", "ok"): state.done})
-        state.usage = Counts(sent=state.done, prompt_tokens=30 * state.done, completion_tokens=20 * state.done)
+        state.usage = Counts(sent=state.done)
         progress.step(state)
     assert len(lines) == 2
-    said = "refine: rewritten 500/1,000, 10 rows/s, 50 s left, 500 changed, 500 requests, 500 tokens/s"
+    said = "refine: rewritten 500/1,000, 8.3 rows/s, 1 min 0 s left, 500 changed, 500 requests"
     assert lines[-1] == said
 
 
@@ -234,19 +234,6 @@ def test_silence_is_broken_with_what_is_under_way(monkeypatch):
     assert lines == ["evaluate: still at checkpoints 0/3, base: lab_facts 0/48 (31 s)"]
 
 
-def test_a_task_that_begins_anew_counts_from_there() -> None:
-    """One benchmark after the other goes under one name: its pace is never negative."""
-    task = Task("validate")
-    task.note(400, 400)
-    task.note(1, 51)
-    assert task.ended is None and task.pace() == ""
-    task.samples[0] = (time.monotonic() - 10, 1, 0)
-    task.note(26, 51)
-    assert task.pace() == "10 s left"
-    task.samples = deque((when - 4, *counts) for when, *counts in task.samples)
-    assert task.pace() == "6 s left", "the estimate falls while one long item is worked on"
-
-
 def test_prose_in_a_terminal_breaks_between_words_and_keeps_intervals_and_commands_whole() -> None:
     sentence = "On 2,880 items of six benchmarks it recovers 89.5% [88.0, 91.1] of the baseline's loss."
     for width in range(15, 90):
@@ -255,24 +242,3 @@ def test_prose_in_a_terminal_breaks_between_words_and_keeps_intervals_and_comman
         assert any("[88.0, 91.1]" in line for line in lines)
     command = "next: refinery repair out/sft --base some/model --rows rows.jsonl"
     assert wrap_prose(command, 20) == command
-
-
-@pytest.mark.parametrize(("done", "left"), [(0, 0), (30, 100)])
-def test_answers_that_belong_to_no_counted_row_say_nothing_of_the_time_left(done, left):
-    generation = Generation(time.monotonic() - 100, 0, tokens=9600, ended=960, ended_tokens=9600)
-    assert generation.seconds_left(done, 60, in_flight=0) == pytest.approx(left, rel=0.1)
-
-
-@pytest.mark.parametrize(("count", "shown"), [(2, "0.02"), (30, "0.3"), (8500, "85")])
-def test_a_slow_model_is_not_shown_as_standing_still(count, shown):
-    task = Task("own_openings", unit="rows", generation=Generation(time.monotonic() - 100, 0, tokens=count))
-    assert task.pace() == f"{count:,} tokens, {shown} tokens/s"
-
-
-def test_the_time_left_falls_to_the_end_of_a_step_that_asks_for_all_its_rows_at_once():
-    task = Task("reworded", generation=(generation := Generation(0, 0)))
-    for ended in (100, 900, 947):  # of 16 answers for each of 60 rows, at one a second
-        generation.started, generation.ended = time.monotonic() - ended, ended
-        generation.tokens = generation.ended_tokens = 10 * ended
-        task.note(0, 60, in_flight=960 - ended)
-        assert generation.seconds_left(task.begun, 60, task.in_flight) == pytest.approx(960 - ended, rel=0.01)

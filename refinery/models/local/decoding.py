@@ -202,7 +202,7 @@ class Decoder:
             _grow(row, chosen[place], self._ends, self.tokenizer)
             if row.finish is None and self.ends_early and self.ends_early(row):
                 row.finish = "stop"
-        report_tokens(len(rows), [len(row.tokens) + len(row.end) for row in rows if row.finish is not None])
+        report_tokens(len(rows), sum(row.finish is not None for row in rows))
         return chosen
 
     def _search_token(self, row: Row, search: Search, logits: torch.Tensor) -> int:

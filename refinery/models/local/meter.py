@@ -1,10 +1,10 @@
 """Tell listeners of the tokens that this process generates: a batch of answers may take minutes to end."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-TokenListener = Callable[[int, Sequence[int]], None]
-"""Receives (new tokens, the lengths in tokens of the answers that ended with them), in the generating thread."""
+TokenListener = Callable[[int, int], None]
+"""Receives (new tokens, the answers that ended with them), in the generating thread."""
 
 _listeners: list[TokenListener] = []
 
@@ -18,6 +18,6 @@ def listening(listener: TokenListener) -> Iterator[None]:
         _listeners.remove(listener)
 
 
-def report_tokens(count: int, ended_lengths: Sequence[int] = ()) -> None:
+def report_tokens(count: int, ended: int = 0) -> None:
     for listener in tuple(_listeners):
-        listener(count, ended_lengths)
+        listener(count, ended)
