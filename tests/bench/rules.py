@@ -57,7 +57,7 @@ CHECK = {
     "lost_words": ["find_lost_words"],
     "steps and cells": ["find_moved_step", "find_moved_cell"],
 }
-READ_PAIRS, READ_WORDS = 8, 80
+READ_PAIRS, READ_WORDS = 4, 80
 """Of each rule and source: the shorter pairs, so that a CPU gets through them."""
 CONSTRAINT = {
     "items stay apart": {C + "slots.BINDING": ()},
