@@ -176,7 +176,7 @@ class DryRun:
             state = _Row(stands=example.id in standing)
             outcome = with_columns(await _dry(step, example, ctx, state), step.columns)
             guess.answered += 0 if example.id in standing else state.found
-            if state.missing or state.blind:
+            if state.missing or state.blind or outcome.reason == UNKNOWN:  # it may have waited for another row's work
                 unknown_here += 1
                 self._ask(state.missing, guess)
                 own = _per_row(step, len(set(candidates_of(example))))
