@@ -8,6 +8,7 @@ import copy
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
+from itertools import chain, islice, zip_longest
 from typing import Any
 
 from refinery.errors import UserError
@@ -44,6 +45,13 @@ def part(name: str, tasks: Mapping[str, Any]) -> dict[str, Any]:
     if not found:
         raise UserError(f"benchmark {whole(name)}: train.select.keep needs items of two documents at least")
     return found
+
+
+def share_limit(tasks: Mapping[str, Any], limit: int) -> dict[str, Any]:
+    """Restrict a benchmark's tasks to `limit` items in all: the first of each task, then the second, and so on."""
+    turns = zip_longest(*([key] * len(task.eval_docs) for key, task in tasks.items()))
+    counts = Counter(islice(filter(None, chain.from_iterable(turns)), limit))
+    return {key: _with(tasks[key], range(count)) for key, count in counts.items()}
 
 
 @lru_cache(maxsize=64)

@@ -154,7 +154,7 @@ class _Scorer:
         """Generate and save the answers to the items of staged skills that `scores` do not cover."""
         requests = {}
         for skill in skills:
-            whole = _list_requests(replace(skill, limit=self.settings.limit), self.model)
+            whole = _list_requests(replace(skill, limit=self.settings.get_limit(skill.name)), self.model)
             requests[self._locate_ahead(skill)] = whole[skill.find_in(scores)[0].n :]
         answer_together(self.model.lm, requests, partial(self.progress, "later stages") if self.progress else None)
 
@@ -257,21 +257,27 @@ class _Asked:
 
     def ready(self, benchmark: str, subject: Subject, warn: Callable[[str], None] | None, size: int) -> _Benchmark:
         """`size`: the items to ask if it is a staged skill."""
+        limit = self._settings.get_limit(parts.whole(benchmark))
         with _as_lm_eval_alone(), offline.nothing_fetched(self._settings.run_code):
             tasks = self.tasks(benchmark)
+            is_shared = len(tasks) > 1 and isinstance(self._settings.limit, dict)
+            if limit and is_shared:
+                tasks = parts.share_limit(tasks, limit)
             fingerprints.limit_answers(parts.whole(benchmark), tasks, subject, self._settings)
-            described = fingerprints.describe(tasks, subject, self._settings)
+            described = fingerprints.describe(tasks, subject, self._settings.model_copy(update={"limit": limit}))
         if parts.whole(benchmark) in self._parted:
             described["items"] = "final" if benchmark == parts.whole(benchmark) else "choosing"
-        if warn and (limit := self._settings.limit) and len(tasks) > 1:
+        if warn and limit and len(tasks) > 1 and not is_shared:
             items = sum(min(limit, len(task.eval_docs)) for task in tasks.values())
-            warn(f"note: {benchmark}: `limit: {limit}` applies to each of its {len(tasks)} tasks: {items:,} items")
+            cure = f"`limit: {{{parts.whole(benchmark)}: N}}` sets their number in all"
+            each = f"applies to each of its {len(tasks)} tasks: {items:,} items"
+            warn(f"note: {benchmark}: `limit: {limit}` {each}; {cure}")
         if warn and (wanted := fingerprints.shortened(tasks)):
             ends = f"answers end at {described['max_tokens']} tokens, not at {wanted}"
             warn(f"warning: {benchmark}: {ends}: the model's context holds {subject.context} with the prompt")
         if benchmark not in SKILLS or self._settings.skill_items != parts.STAGED:
-            return _Benchmark(benchmark, tasks, described, self._settings.limit)
-        size = min(size, self._settings.limit or size, len(tasks[benchmark].eval_docs))
+            return _Benchmark(benchmark, tasks, described, limit)
+        size = min(size, limit or size, len(tasks[benchmark].eval_docs))
         return _Benchmark(benchmark, tasks, described | {parts.STAGED: True}, size)
 
     def needing_likelihoods(self, benchmarks: Sequence[str]) -> list[str]:

@@ -11,6 +11,7 @@ from evals.stats.deciding import detectable
 from refinery.data.sources import read_source
 from refinery.lab.benchmarks import SKILL_ITEMS
 from refinery.models.local.devices import format_bytes, using_device
+from refinery.spec.sections import EvaluateSpec
 from refinery.spec.spec import Spec, list_needed
 from trainers.memory.check import pending_methods, training_machine
 from trainers.memory.fitting import add_headroom, choose_settings
@@ -76,18 +77,18 @@ def _count_task_items(spec: Spec, work: Work) -> int:
     """Of the largest benchmark: several ask about the same rows. A step is taken to hold out one item for each row."""
     if (settings := spec.evaluate) is None:
         return 0
-    counts = [0]
+    counts = {}
     for name in settings.domain:
         own = settings.own.get(name)
         if (own.check if own else name).endswith(UNMARKED):
             continue
         if own is None:
-            counts.append(work.splits["test"] * name.startswith("heldout"))
+            counts[name] = work.splits["test"] * name.startswith("heldout")
         elif own.step in spec.sources:
-            counts.append(sum(1 for _ in read_source(spec.sources[own.step])))
+            counts[name] = sum(1 for _ in read_source(spec.sources[own.step]))
         else:
-            counts.append(len(items_of(name, own)) if own.path else work.splits["train"])
-    return min(max(counts), settings.limit or max(counts))
+            counts[name] = len(items_of(name, own)) if own.path else work.splits["train"]
+    return max(_apply_limits(counts, settings), default=0)
 
 
 def _count_general_items(spec: Spec) -> int:
@@ -95,8 +96,12 @@ def _count_general_items(spec: Spec) -> int:
     if (settings := spec.evaluate) is None:
         return 0
     names = [*SKILLS] if SUITE in settings.general else settings.general
-    counts = (SKILLS[name].few if name in SKILLS else SKILL_ITEMS * name.startswith("lab_") for name in names)
-    return sum(min(count, settings.limit or count) for count in counts)
+    counts = {name: SKILLS[name].few if name in SKILLS else SKILL_ITEMS * name.startswith("lab_") for name in names}
+    return sum(_apply_limits(counts, settings))
+
+
+def _apply_limits(counts: dict[str, int], settings: EvaluateSpec) -> list[int]:
+    return [min(count, settings.get_limit(name) or count) for name, count in counts.items()]
 
 
 def describe_arms(forecast: ArmsForecast) -> Iterator[str]:

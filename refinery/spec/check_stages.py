@@ -233,8 +233,9 @@ def _evaluate_options(draft: Draft, evaluate: EvaluateSpec, used: set[str]) -> N
                 catalog.module(catalog.BENCHMARKS, "own").items_of(name, own)
             except UserError as error:
                 draft.add(("evaluate", "own", name), str(error).removeprefix(f"evaluate.own.{name}: "))
-    for key in ("shots", "samples", "lengths"):
-        for name in getattr(evaluate, key):
+    for key in ("shots", "samples", "lengths", "limit"):
+        value = getattr(evaluate, key)
+        for name in value if isinstance(value, dict) else ():
             if name not in used:
                 draft.add(("evaluate", key, name), f"there is no {name} among the benchmarks of this spec", key=True)
     if evaluate.judge is not None and (wrong := unknown_model(draft, evaluate.judge)):

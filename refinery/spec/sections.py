@@ -280,9 +280,9 @@ class EvaluateSpec(ItemsSpec):
     """Maximum items per batch; fewer if they do not fit the device. A server does its own batching."""
     max_tokens: PositiveInt = auto(512)
     """Token limit of a generated answer, unless its benchmark has its own. auto is 512, or more for long references."""
-    limit: PositiveInt | None = None
-    """Use only this many items of each lm-eval task, from the start, as lm-eval's --limit does. A benchmark may be a
-    group of tasks: for mmlu it counts each of the 57 subjects."""
+    limit: PositiveInt | dict[str, PositiveInt] | None = None
+    """Use only the first items. `{mmlu: 100, gsm8k: 16}` gives each benchmark its whole number, which its tasks share
+    evenly. A bare number holds for every task, as lm-eval's --limit does: for mmlu it counts each of 57 subjects."""
     allow_code: bool = False
     """Lets task files run the Python code they name."""
     run_code: bool | Literal["unsandboxed"] = False
@@ -312,6 +312,9 @@ class EvaluateSpec(ItemsSpec):
     delivers a model or has `report.comparisons`."""
     judge: str | None = None
     """A name under models: the grader for benchmarks that need a judge. Preferably from another model family."""
+
+    def get_limit(self, benchmark: str) -> int | None:
+        return self.limit.get(benchmark) if isinstance(self.limit, dict) else self.limit
 
     def asks_step(self, benchmark: str) -> bool:
         """Whether its items exist only once the graph has run."""

@@ -9,6 +9,8 @@ import datasets
 import pytest
 import yaml
 
+from refinery import lab
+from refinery.errors import UserError
 from refinery.models.local.devices import Machine, format_bytes
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
@@ -95,6 +97,24 @@ def test_benchmark_data_are_loaded_once_and_the_limit_is_explained(mmlu_calls: l
     assert done.code == 0 and len(mmlu_calls) == len(set(mmlu_calls)) == 57
     assert done.err.count("`limit: 1` applies to each of its 57 tasks: 57 items") == 1
     assert {row["n"] for row in Store(spec.store_path).query("SELECT n FROM scores WHERE benchmark = 'mmlu'")} >= {57}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("items", [5, 60])
+def test_a_limit_by_benchmark_counts_the_items_of_all_its_tasks(mmlu_calls: list[str], items: int) -> None:
+    limits = {"mmlu": items, "lab_format": 3}
+    spec = write_spec(evaluate={"general": [*limits, "lab_facts"], "limit": limits, "movement": 0})
+    done = call("run", "spec.yaml", "--stage", "evaluate")
+    assert done.code == 0 and "applies to each" not in done.err, done.err
+    rows = Store(spec.store_path).query("SELECT benchmark, max(n) AS n FROM scores GROUP BY ALL")
+    assert {row["benchmark"]: row["n"] for row in rows}.items() >= (
+        limits | {"lab_facts": len(lab.items("lab_facts"))}
+    ).items()
+
+
+def test_a_limit_for_a_benchmark_that_is_not_asked_is_refused() -> None:
+    with pytest.raises(UserError, match="there is no lab_fact among the benchmarks"):
+        write_spec(evaluate={"general": ["lab_facts"], "limit": {"lab_fact": 3}})
 
 
 def test_unavailable_benchmark_data_stop_the_run_before_training(monkeypatch: pytest.MonkeyPatch) -> None:
