@@ -35,9 +35,8 @@ graph:
     max_repetition: 0.3
   close: {op: semantic_filter, from: wording, min_cosine: 0.6, max_cosine: 0.99}
   grounded: {op: grounding_filter, from: prose} # apart from those: no names or numbers that the row does not have
-  reverted: {op: revert_edits, from: prose} # an edit that raises the loss is taken back
   # If no draft passes, a doubtful sentence gives way to the reference's. Without `cross_encoder: null`, entailment reads too.
-  restored: {op: restore_sentences, from: reverted, cross_encoder: null}
+  restored: {op: restore_sentences, from: prose, cross_encoder: null}
   faithful: {op: faithfulness_filter, from: restored, cross_encoder: null}
 
   # Answers, by the check that fits their kind. Of several candidates the first that agrees becomes the response.

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 import yaml
 
@@ -37,6 +38,18 @@ def stored_spec(run: Row, overrides: Sequence[str] = ()) -> Spec:
     name = f"{run['name']}.yaml"
     given = [*run["overrides"], *overrides]
     try:
-        return checked(parse(run["spec"], name, given), Path(name), given, False, run["auto_values"] or {})
+        document = parse(run["spec"], name, given)
+        _replace_constraint(document.data)
+        return checked(document, Path(name), given, False, run["auto_values"] or {})
     except SpecErrors as error:
         raise UserError(f"the spec of the last run cannot be read any more: {error.problems[0].message}") from error
+
+
+def _replace_constraint(data: Any) -> None:
+    """Release 0.4.0 stored runs with constrained decoding. Steps of the same shape keep their places in the graph, so
+    that their stored rows are found."""
+    for name, step in ((data or {}).get("graph") or {}).items():
+        if step.get("op") == "revert_edits":
+            data["graph"][name] = {"op": "restore_sentences", "from": step.get("from")}
+        elif step.get("op") == "rewrite" and step.get("preset") == "constrained":
+            step["preset"] = "closer"

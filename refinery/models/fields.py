@@ -11,7 +11,6 @@ import logging
 import re
 from typing import Any
 
-from refinery.errors import UserError
 from refinery.models.interface import Sampling
 
 NEUTRAL = {"top_p": 1.0, "top_k": -1, "min_p": 0.0, "repetition_penalty": 1.0}
@@ -52,8 +51,6 @@ class Fields:
         return drawn + self._made[model, sampling, chat]
 
     def _settings(self, sampling: Sampling) -> dict[str, Any]:
-        if sampling.constraint:
-            raise UserError("a server cannot keep to a constraint; use a model with `backend: transformers`")
         found: dict[str, Any] = {
             "max_tokens": sampling.max_tokens,
             "temperature": sampling.temperature,

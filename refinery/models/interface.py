@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol
 
 from refinery.errors import RowError
-from refinery.models.local.constraint import Constraint
 from refinery.records import Message
 
 FinishReason = Literal["stop", "length"]
@@ -33,8 +32,6 @@ class Sampling:
     vLLM-like servers support it; OpenAI does not."""
     reasoning: bool = False
     """Whether reasoning that a server sends apart from the answer begins the reply's text, as a <think> block."""
-    constraint: Constraint | None = None
-    """The answer is the likeliest that a search finds within it; nothing is sampled. Only for backend transformers."""
 
 
 @dataclass(frozen=True, slots=True)

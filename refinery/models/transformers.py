@@ -152,9 +152,7 @@ class TransformersModel:
         limit = min(sampling.max_tokens, context - len(prompt))
         tail = max((len(stop.encode()) for stop in sampling.stop), default=0)
         after = prompt[-1:] if isinstance(messages, str) or continues(messages) else []
-        question = sampling.constraint and sampling.constraint.guide
-        guide = self._prompt([{"role": "user", "content": question}]) if question else []
-        return decoding.Row(0, prompt, sampling, limit, decoding.noise(name, limit), tail, after=after, guide=guide)
+        return decoding.Row(0, prompt, sampling, limit, decoding.noise(name, limit), tail, after=after)
 
     def _going_on(self) -> None:
         if self._closing:

@@ -3,9 +3,6 @@
 import string
 from typing import Any, Literal
 
-from refinery.models import encoder
-from refinery.ops import _constrained
-
 PROMPT = """\
 Below are a question and an answer to it that is known to be right.
 
@@ -222,7 +219,6 @@ PRESETS: dict[str, dict[str, Any]] = {
     "shorten": {"prompt": SHORTEN, **_FAITHFUL_KEYS},
     "sentence": {"prompt": SENTENCE},
     "worked": {"prompt": WORKED, "banned": WORKED_BANNED},
-    "constrained": {"prompt": _constrained.PROMPT, "temperature": 0.0, "word_encoder": encoder.DEFAULT},
     "raft": {"prompt": PROMPT, **_AS_WRITTEN},
     "sdft2024_using": {"prompt": SDFT_USING, **_SDFT},
     "sdft2024_refer": {"prompt": SDFT_REFER, **_SDFT},
@@ -243,7 +239,7 @@ PRESETS: dict[str, dict[str, Any]] = {
     "dart": {"prompt": DART, "samples": 4, "top_p": 1.0, "banned": DART_BANNED, **_EVERY_ROW},
 }
 Preset = Literal[
-    "closer", "faithful", "mend", "shorten", "sentence", "worked", "constrained",
+    "closer", "faithful", "mend", "shorten", "sentence", "worked",
     "raft", "sdft2024_using", "sdft2024_refer", "sdft2024_gsm8k", "agent", "paraphrase", "dart",
 ]  # fmt: skip
 PAPERS = ("raft", "sdft2024_using", "sdft2024_refer", "sdft2024_gsm8k", "agent", "paraphrase", "dart")

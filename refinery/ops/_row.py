@@ -12,7 +12,6 @@ from refinery.checks import SLOW, Check, Kind, compare, reference_value
 from refinery.checks.faithfulness import find_leak
 from refinery.checks.phrases import begins, holds
 from refinery.errors import RowError
-from refinery.models.local.constraint import Constraint
 from refinery.models.replies import Thinking, said, without_thinking
 from refinery.ops._context import Context, settled
 from refinery.params import AUTO, ModelName, OpParams, Template
@@ -123,7 +122,6 @@ async def write(
     *,
     banned: Sequence[str] | None = None,
     schema: dict[str, Any] | None = None,
-    constraint: Constraint | None = None,
 ) -> str:
     """Generate one usable text for `messages`: the prefill, if any, plus the model's continuation.
 
@@ -133,7 +131,6 @@ async def write(
     start = "" if params.prefill is None else render(params.prefill, example.fields())
     turns = [*messages, {"role": "assistant", "content": start}] if start else [*messages]
     wanted: dict[str, Any] = {"reasoning": True} if params.thinking == "keep" and not start and schema is None else {}
-    wanted |= {"constraint": constraint} if constraint else {}
     reply = await ctx.ask(params.model, turns, sample=sample, **sampling(params), schema=schema, **wanted)
     text = said(reply, params.thinking, params.max_tokens)
     refuse_banned(text, params.banned if banned is None else banned, params.banned_starts, example)

@@ -20,7 +20,6 @@ every row, without a trial.
     shorten          about half the length, which needs `allow: [dropped]` in a later check
     sentence         a reference of a few words becomes one sentence
     worked           a calculation is solved again, step by step, with the reference in view
-    constrained      ours, for English prose: decoded under `word_encoder`, so that no content word is lost or moved
     raft             RAFT (arXiv:2606.00147) Eq 1; its prompt is not public
     sdft2024_using   self-distillation (arXiv:2402.13669) of instruction data: the reference as a guide
     sdft2024_refer   the same for tool calls, where the reference is referred to
@@ -33,49 +32,25 @@ every row, without a trial.
 
 The sdft2024 presets ban the phrases of the paper's own acceptance test, as whole words, unless the question or the
 reference contains them. The paper's test of the task's answer is a separate step: check_answer.
-
-Under `constrained`, the decoder makes the model say the reference's content words in their order. A word may be
-inflected, or give way to a word of its stem or to a synonym from a built-in list. Numbers, quotations, bullets, names
-within a sentence, personal pronouns and prepositions of direction stay. Grammar, linking words and punctuation are the
-model's, but it adds no "as", "this" or "including", and no "with" or "of" between the items of a list. No word is
-split, so words that ran together ("gumsFatigue") stay so. The answer to a question with options begins "The correct
-answer is B".
-
-    the reference            the model may write          but not
-    eats ripe plums          It consumes the ripe plums.  It eats plums.
-    owls hunt mice           Owls also hunt mice.         Mice hunt owls.
-    mud, one boot            mud and one boot             mud with one boot
-    Send the form to Anna.   Send a form to Anna.         Send the form from Anna.
-    many plums               numerous plums               some plums
-    7 veebrae                It has 7 vertebrae.          It has 8 vertebrae.
-
-Where the next word does not fit what the model has begun, the search goes back and tries another way, at worst the
-reference's own. A model with a sliding window or a recurrent state cannot go back. A model that is held to a text falls
-into copying it, so the search favours synonyms and linking words until about 15% of the words have changed. Each token
-is also scored under the question alone, to prefer the synonyms that the model would use unprompted; so a text takes two
-rows of a batch. `revert_edits` can then take back the stilted ones.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pydantic import Field, model_validator
+from pydantic import model_validator
 
 from refinery import lab
 from refinery.checks import agrees, forms, language, programs
-from refinery.checks.copies import is_mere_copy
 from refinery.checks.faithfulness import Leeway, Texts, find_changed_layout, read_texts, restore_choice
 from refinery.checks.refusals import declines
 from refinery.checks.worked.closing import restore_form
 from refinery.checks.worked.review import has_own_reasoning, read_result
 from refinery.errors import RowError
-from refinery.models.local.constraint import SEARCH_VERSION
 from refinery.models.replies import may_hold_reasoning
-from refinery.ops import _constrained
 from refinery.ops._context import Context
 from refinery.ops._copy_edit import write_copy_edit
-from refinery.ops._rewrite_presets import BANNED, FAITHFUL_BANNED, FAITHFUL_IN_LAYOUT, PAPERS, PRESETS, Preset
+from refinery.ops._rewrite_presets import BANNED, FAITHFUL_IN_LAYOUT, PAPERS, PRESETS, Preset
 from refinery.ops._row import (
     WriterParams,
     conversation,
@@ -89,16 +64,14 @@ from refinery.ops._row import (
 from refinery.ops._table import Table
 from refinery.ops._trial import Trial, run_trial
 from refinery.ops.language_filter import changes_language
-from refinery.params import EncoderName, Template, auto
+from refinery.params import Template, auto
 from refinery.records import Example, Outcome
 from refinery.text.markdown import CODE
-from refinery.text.words import count
 
 if TYPE_CHECKING:
     from refinery.spec.auto.survey import Survey
 
-VERSION = 4 + SEARCH_VERSION
-SHORT_WORDS = 30
+VERSION = 13
 UNFIT = ("refusal", "wrong_language", "changed_layout")
 """Reasons for which a text is rejected as a filter would reject it: they are no failures of the step."""
 
@@ -130,13 +103,6 @@ class Params(WriterParams):
     copy_edit: bool = False
     """One more candidate, after the samples: under a built-in prompt the writer mends the reference's spelling and
     grammar and makes full sentences of it, greedily."""
-    word_encoder: EncoderName | None = None
-    """With one, such as all-MiniLM-L6-v2, decoding is constrained: an English reference's content words must come in
-    their order, each as it is, inflected, as a synonym, or as a word of this WordPiece encoder that has its root or
-    mends it. One text is searched for, and nothing is sampled. The model needs `backend: transformers`."""
-    paraphrases: int = Field(0, ge=0, le=64)
-    """Further candidates under the preset faithful, if the reference has at most 30 words and all others are mere
-    copies. A constraint leaves one sentence little to change, and entailment checks it well."""
 
     def choose_auto(self, rows: Survey) -> dict[str, Any]:
         writer = rows.models.get(self.model)
@@ -150,12 +116,7 @@ class Params(WriterParams):
             return data
         if language.may_change_language(f"{data.get('system')}\n{data.get('prompt')}"):
             data = {"keep_language": False, **data}
-        return with_preset(data, PRESETS, "constrained" if data.get("word_encoder") else "closer")
-
-    @model_validator(mode="after")
-    def _used_by_search(self) -> Params:
-        self.refuse_unused(self.word_encoder is not None, "with word_encoder", "samples", "prefill")
-        return self
+        return with_preset(data, PRESETS, "closer")
 
     @property
     def needs_check(self) -> bool:
@@ -214,11 +175,8 @@ async def _rewrite(example: Example, params: Params, ctx: Context) -> Outcome:
     messages = conversation(example, params.prompt, params.system, example.fields())
     # A row's second requests queue behind all rows' first ones, so the fewer go first and rows finish early.
     edits = [await write_copy_edit(example, params, ctx)] if params.copy_edit else []
-    constraint = await _constrained.constrain_answer(example, params.word_encoder, ctx) if params.word_encoder else None
-    samples = await write_all(example, params, ctx, messages, range(params.samples), constraint=constraint) + edits
+    samples = await write_all(example, params, ctx, messages, range(params.samples)) + edits
     samples = [_refuse_unfit(example, sample, params) for sample in samples]
-    if params.paraphrases and _is_short_and_copied(example, _list_usable(example, samples, params)):
-        samples += await _write_paraphrases(example, params, ctx)
     texts = _list_usable(example, samples, params)
     scores = {"valid": len(texts), "refused": refusals(samples)}
     if texts:
@@ -240,19 +198,6 @@ def _refuse_unfit(example: Example, sample: str | RowError, params: Params) -> s
     if params.only_prose and find_changed_layout(texts, ["code"], Leeway(may_drop=params.preset == "shorten")):
         return RowError("changed_layout", "code")
     return sample
-
-
-def _is_short_and_copied(example: Example, texts: Sequence[str]) -> bool:
-    copied = (is_mere_copy(Texts(example.answer, text, example.question)) for text in texts)
-    return bool(texts) and count(example.answer) <= SHORT_WORDS and all(copied)
-
-
-async def _write_paraphrases(example: Example, params: Params, ctx: Context) -> list[str | RowError]:
-    banned = (*params.banned, *FAITHFUL_BANNED)
-    free = params.model_copy(update=PRESETS["faithful"] | {"banned": banned})
-    messages = conversation(example, free.prompt, free.system, example.fields())
-    samples = await write_all(example, free, ctx, messages, range(params.samples, params.samples + params.paraphrases))
-    return [_refuse_unfit(example, sample, free) for sample in samples]
 
 
 def _list_usable(example: Example, samples: Sequence[str | RowError], params: Params) -> list[str]:
@@ -295,13 +240,7 @@ def _find_cure(trial_result: str) -> str:
 
 def requests(params: Params) -> int:
     """Requests for each row, at most."""
-    return params.samples + params.copy_edit + params.paraphrases
-
-
-def mistakes(params: Params, reads: Sequence[str], models: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    if params.word_encoder and models[params.model].backend != "transformers":
-        cure = "set that, or write freely with `preset: closer`"
-        yield "op", f"constrained decoding needs `backend: transformers` under models.{params.model}; {cure}"
+    return params.samples + params.copy_edit
 
 
 def unchecked(params: Params) -> list[str]:

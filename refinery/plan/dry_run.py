@@ -176,11 +176,12 @@ class DryRun:
             state = _Row(stands=example.id in standing)
             outcome = with_columns(await _dry(step, example, ctx, state), step.columns)
             guess.answered += 0 if example.id in standing else state.found
-            if state.missing or state.blind or outcome.reason == UNKNOWN:  # it may have waited for another row's work
+            if state.missing or state.blind:
                 unknown_here += 1
                 self._ask(state.missing, guess)
                 own = _per_row(step, len(set(candidates_of(example))))
-                guess.more += max(0, own - state.found - len(state.missing))
+                waits_for_trial = len(state.missing) > own  # of a judge, which all rows share
+                guess.more += own if waits_for_trial else max(0, own - state.found - len(state.missing))
                 outcome = Outcome(example.id, "kept", UNKNOWN, example)
             batch.append((position, outcome))
 

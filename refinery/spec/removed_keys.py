@@ -3,6 +3,7 @@
 REMOVED_KEYS = frozenset(
     [
         *"alignment_bound around_code checks_working fit_n judge_reads max_words short_references".split(),
+        *"paraphrases word_encoder".split(),
         # the copies under `trial`
         *"check_answer faithfulness_filter grounding_filter lexical_filter semantic_filter".split(),
     ]

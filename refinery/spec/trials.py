@@ -13,7 +13,7 @@ from refinery.spec.sections import StepSpec
 from refinery.spec.spec import Spec, list_steps_behind
 from refinery.spec.yaml import KeyPath
 
-TRIED_OPS = (*FILTERS, "grounding_filter", "faithfulness_filter", "revert_edits", "restore_sentences")
+TRIED_OPS = (*FILTERS, "grounding_filter", "faithfulness_filter", "restore_sentences")
 MAX_UNTRIED_ROWS = 100
 """A file of this size costs little more than its trial."""
 

@@ -31,7 +31,6 @@ OTHERS = {
     "deduplicate": "dedup dedupe unique near_dedup",
     "rewrite": "paraphrase rephrase self_distill distill self_distillation refine",
     "restore_sentences": "restore mend patch sentences",
-    "revert_edits": "revert undo edits",
     "faithfulness_filter": "faithfulness faithful entailment nli fact_check factuality",
     "semantic_filter": "similarity similarity_filter cosine cosine_filter embedding_filter threshold",
     "fuse": "fusion merge combine",

@@ -14,5 +14,3 @@ def list_words(*classes: str) -> frozenset[str]:
 ARTICLES = list_words("articles")
 FUNCTION_WORDS = list_words(*_CLASSES) - {"us", "am"}
 """Those two are also a country and a time of day."""
-GRAMMAR = list_words(*_CLASSES) - list_words("qualifiers")
-"""What two wordings of one fact may differ in."""

@@ -1,25 +1,18 @@
-"""Switch off each rule of the faithfulness check and of the constraint in turn, on rows that it was not written for.
+"""Switch off each rule of the faithfulness check in turn, on rows that it was not written for.
 
-    python -m tests.bench.rules check         # reads the folder in REFINERY_DATA
-    python -m tests.bench.rules constraint
+    python -m tests.bench.rules    # reads the folder in REFINERY_DATA
 
 The sources are SummEdits (the part that the manual does not report on) and BEGIN, which people labelled, and Alpaca's
 answers as Llama-2-7B rewrote them, which have no labels. BEGIN's labels allow omissions.
 
-check       on how many pairs a rule fires (`touched`), and of the first of these, the ids that pass only with the rule
-            (`passes`) or only without it (`rejects`), by the default cross-encoders
-constraint  how many references get another constraint (`touched`), and the texts that only the rule allows or refuses:
-            the reference itself, and the reference with each of its rewrite's edits
+It stores on how many pairs a rule fires (`touched`), and of the first of these, the ids that pass only with the rule
+(`passes`) or only without it (`rejects`), by the default cross-encoders.
 """
 
 import asyncio
 import json
 import os
-import re
-import sys
-from collections import Counter
 from contextlib import ExitStack, contextmanager
-from difflib import SequenceMatcher
 from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
@@ -28,24 +21,19 @@ from unittest.mock import patch
 import numpy as np
 
 from refinery.checks.faithfulness import Faithfulness, Texts, check, rules
-from refinery.models.encoder import DEFAULT, Encoder
-from refinery.models.local.constraint import Matcher
 from refinery.models.local.entailment import EntailmentModel
-from refinery.ops._constrained import lexicon, slots
 from tests.bench.faithfulness import read_pairs
 
 RESULTS = Path(__file__).parent / "results" / "rules.json"
-NEVER = re.compile(r"(?!)")
 open_model = cache(EntailmentModel)
 ALPACA = "alpaca_train", "distilled_alpaca"
-CONSTRAINED_PAIRS, CONSTRAINED_WORDS, EDITS = 150, 80, 4
 
 
 def nothing(*_, **__):
     return None
 
 
-F, C = "refinery.checks.faithfulness.", "refinery.ops._constrained."
+F = "refinery.checks.faithfulness."
 CHECK = {
     "speaks_to_reference": ["find_reply"],
     "speaks_as_asker": ["find_askers_voice"],
@@ -59,19 +47,6 @@ CHECK = {
 }
 READ_PAIRS, READ_WORDS = 4, 80
 """Of each rule and source: the shorter pairs, so that a CPU gets through them."""
-CONSTRAINT = {
-    "items stay apart": {C + "slots.BINDING": ()},
-    "needed grammar": {C + "slots.NEEDED": set()},
-    "passives": {C + "slots._PASSIVE": NEVER},
-    "participles": {C + "slots._PARTICIPLE": NEVER},
-    "an opening from the question": {C + "slots._STATEMENT": re.compile("")},
-    "quotations and code": {C + "slots._LITERAL": NEVER},
-    "list marks": {C + "slots.find_list_marks": lambda _: []},
-    "loose marks": {C + "slots._LOOSE_MARK": NEVER},
-    "spoken marks": {C + "slots.SPOKEN": {"\n": ()}},
-    "spellings": {C + "slots._list_spellings": lambda *_: []},
-    "other forms": {C + "lexicon.Lexicon.list_forms": lambda *_: []},
-}
 
 
 @contextmanager
@@ -139,58 +114,10 @@ def measure_check(pairs):
         )
 
 
-def list_edited(texts):
-    old, new = (re.findall(r"\s*\S+", text) for text in (texts.reference, texts.response))
-    edits = [each[1:] for each in SequenceMatcher(None, old, new, autojunk=False).get_opcodes() if each[0] != "equal"]
-    edits.sort(key=lambda edit: edit[1] - edit[0] + edit[3] - edit[2])
-    return ["".join(old[:i] + new[k:m] + old[j:]).strip() for i, j, k, m in edits[:EDITS]]
-
-
-@cache
-def load_lexicon():
-    async def embed(_, texts):
-        return Encoder(DEFAULT).encode(texts)
-
-    loaded = asyncio.run(lexicon.Lexicon.embed(DEFAULT, SimpleNamespace(embed=embed)))
-    for name in ("list_forms", "list_spellings"):
-        remembered = cache(getattr(loaded, name))
-        patch.object(lexicon.Lexicon, name, lambda _, word, remembered=remembered: remembered(word)).start()
-    return loaded
-
-
-def measure_constraint(pairs):
-    short = [(key, texts) for key, texts in pairs.items() if len(texts.reference.split()) <= CONSTRAINED_WORDS]
-    pairs, words = dict(short[:CONSTRAINED_PAIRS]), load_lexicon()
-
-    def allow(constraint, texts):
-        return [
-            Matcher(constraint).advance(text).is_complete for text in (texts.reference.strip(), *list_edited(texts))
-        ]
-
-    base = {key: slots.build_constraint(texts, words) for key, texts in pairs.items()}
-    allowed = {key: allow(base[key], texts) for key, texts in pairs.items()}
-    edits = [is_allowed for each in allowed.values() for is_allowed in each[1:]]
-    refused = sum(not each[0] for each in allowed.values())
-    yield "all", {"pairs": len(pairs), "references_refused": refused, "edits": len(edits), "edits_allowed": sum(edits)}
-    for rule, replacements in CONSTRAINT.items():
-        counts = Counter(touched=0)
-        with switch_off(replacements):
-            for key, texts in pairs.items():
-                constraint = slots.build_constraint(texts, words)
-                counts["touched"] += constraint != base[key]
-                if constraint == base[key]:
-                    continue
-                for place, (on, off) in enumerate(zip(allowed[key], allow(constraint, texts), strict=True)):
-                    if on != off:
-                        counts[f"{'allows' if on else 'refuses'} {key.split()[-1] if place else 'reference'}"] += 1
-        yield rule, dict(counts)
-
-
 if __name__ == "__main__":
-    part, measured = sys.argv[1], {}
+    measured = {}
     for source, pairs in read_sources().items():
-        for rule, effect in {"check": measure_check, "constraint": measure_constraint}[part](pairs):
+        for rule, effect in measure_check(pairs):
             measured.setdefault(rule, {})[source] = effect
             print(source, rule, effect, flush=True)
-    stored = json.loads(RESULTS.read_text()) if RESULTS.exists() else {}
-    RESULTS.write_text(json.dumps(stored | {part: measured}) + "\n")
+    RESULTS.write_text(json.dumps(measured) + "\n")

@@ -4,8 +4,8 @@
     python -m tests.bench.writers                                       # prints the table
 
 The answers are the first ones of up to 45 words in data/paraphrases.jsonl, on which nothing was chosen.
-results/writers.json has each delivered text. Its `wrong` names those that a model labelled as wrong on reading, with
-the fault; a new run takes it out.
+results/writers.json has each delivered text. Its `wrong` names those that a model labelled as wrong, without knowing
+the writer, with the fault; a new run takes it out. The constrained writer is that of commit 13b4e8b7.
 """
 
 import json

@@ -18,7 +18,6 @@ from refinery.recipe.sections import JudgeOptions
 from tests.cli_tools import call
 from tests.families.tiny import make_family
 from tests.models.server import saying
-from tests.tiny import tiny_model
 
 ROWS = [
     {"id": n, "question": f"When does the bus to stop {n} leave?", "answer": f"The bus leaves at {n} from the square."}
@@ -151,14 +150,11 @@ def test_a_limit_is_said_and_the_unread_rows_stay(writer: list[str]) -> None:
     [
         (None, True, ("closer", 2, False, "reworded")),
         ("Llama", False, ("closer", 2, False, "reworded")),
-        ("Llama", True, ("constrained", 1, False, "restored")),
-        ("Gemma 2", True, ("closer", 4, True, "restored")),
+        ("Llama", True, ("closer", 4, True, "restored")),
     ],
-    ids=["served", "small", "large", "large, with a window"],
+    ids=["served", "small", "large"],
 )
-def test_a_large_local_writer_is_constrained_or_gets_sentences_restored(
-    writer, monkeypatch, family, is_large, expected
-):
+def test_a_large_local_writer_gets_more_drafts_and_sentences_restored(writer, monkeypatch, family, is_large, expected):
     monkeypatch.setattr("refinery.recipe.refine.spec.LARGE_WRITER", 1 if is_large else 1e9)
     if family:
         make_family(family, Path("weights"))
@@ -166,16 +162,6 @@ def test_a_large_local_writer_is_constrained_or_gets_sentences_restored(
     graph = write_refining_spec("bus.jsonl", model, JudgeOptions(), RowOptions(), [], fuse=True, log=print).graph
     rewrite = graph["rewritten"].params
     assert (rewrite.preset, rewrite.samples, rewrite.copy_edit, *graph["faithful"].upstream) == expected
-    assert any("reverted" in step.upstream for step in graph.values()) == (rewrite.preset == "constrained")
-
-
-@pytest.mark.parametrize(("preset", "samples"), [("constrained", 1), ("faithful", 4)])
-def test_another_preset_gets_paraphrases(writer, monkeypatch, preset, samples):
-    override = f"graph.rewritten.preset={preset}"
-    monkeypatch.setattr("refinery.recipe.refine.spec.LARGE_WRITER", 1)
-    model = ModelOptions(str(tiny_model()))
-    spec = write_refining_spec("bus.jsonl", model, JudgeOptions(), RowOptions(), [override], fuse=False, log=print)
-    assert spec.graph["rewritten"].params.samples == samples
 
 
 def test_refine_refuses_before_any_request() -> None:

@@ -108,7 +108,7 @@ def sent(fake, row, run, **params):
 
 @pytest.mark.parametrize("preset", [name for name in rewrite.PRESETS if name != "raft"])
 def test_every_preset_shows_question_and_reference(fake, row, run, preset):
-    request = sent(fake, row, run, preset=preset, word_encoder=None)
+    request = sent(fake, row, run, preset=preset)
     (asked,) = [turn["content"] for turn in request["messages"] if turn["role"] == "user"]
     assert "Capital of France?" in asked and "It is Paris." in asked
 

@@ -14,6 +14,7 @@ import duckdb
 import pytest
 import yaml
 
+from refinery.graph.stored_run import stored_spec
 from refinery.pipeline.view import seen
 from refinery.spec.removed_keys import REMOVED_KEYS
 from refinery.store import Store
@@ -179,3 +180,16 @@ def test_another_spec_reuses_the_replies_and_leaves_the_store_as_it_is(
     total = call("plan", "small.yaml", "--set", "name=other", "--json").json["total"]
     assert total["requests"] == 0 and total["answered"] > 0
     assert FILE.read_bytes() == before
+
+
+def test_the_spec_of_a_run_with_constrained_decoding_keeps_its_steps() -> None:
+    graph = {
+        "rewritten": {"op": "rewrite", "from": "source", "preset": "constrained", "paraphrases": 4},
+        "reverted": {"op": "revert_edits", "from": "rewritten", "max_cost": 1},
+        "faithful": {"op": "faithfulness_filter", "from": "reverted"},
+    }
+    text = yaml.safe_dump({"model": "lab", "source": {"lab": "clinic"}, "graph": graph})
+    spec = stored_spec({"name": "old", "spec": text, "overrides": [], "auto_values": None})
+    assert {name: step.upstream for name, step in spec.graph.items()} == {
+        name: [step["from"]] for name, step in graph.items()
+    }

@@ -26,7 +26,6 @@ from refinery.models.interface import (
     continues,
     texts_of,
 )
-from refinery.models.local.constraint import SEARCH_VERSION
 from refinery.models.replies import without_thinking
 from refinery.models.settings import AT
 from refinery.records import Message, digest
@@ -262,7 +261,6 @@ def _shape(sampling: Sampling) -> dict[str, Any]:
     }
     shape |= {"reasoning": True} if sampling.reasoning else {}
     shape |= {} if sampling.schema is None else {"schema": sampling.schema}
-    shape |= {} if sampling.constraint is None else {"constraint": digest([SEARCH_VERSION, sampling.constraint])}
     return shape if sampling.repetition_penalty == 1 else {**shape, "repetition_penalty": sampling.repetition_penalty}
 
 

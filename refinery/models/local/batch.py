@@ -71,10 +71,6 @@ class Batch:
         self.mask = torch.cat([self.mask, self.mask.new_ones(len(keep), 1)], dim=-1)
         self.logits = self._forward(torch.tensor(tokens, device=self.mask.device)[:, None], position)
 
-    def mask_last_columns(self, rows: range, visible: Sequence[bool]) -> None:
-        """The rows go on as if they had never had the other tokens. Only for a cache that can be joined."""
-        self.mask[rows.start : rows.stop, self.mask.shape[1] - len(visible) :] = self.mask.new_tensor(visible)
-
     def _select(self, rows: Sequence[int]) -> None:
         self.mask = self.mask[list(rows)]
         if not self._plain:

@@ -10,7 +10,6 @@ same tokens in any batch, and from `generate`, which decodes the models that ref
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from functools import cache, cached_property, partial
 from typing import Any
 
 import numpy as np
@@ -26,7 +25,6 @@ from refinery.models.local.likelihood import can_score_unpadded, score_unpadded
 from refinery.models.local.meter import report_tokens
 from refinery.models.local.passes import pays
 from refinery.models.local.reasoning import decode_plain, decode_reply, rewrite_reasoning
-from refinery.models.local.search import Search, Vocabulary
 from refinery.models.quiet import quiet
 from refinery.models.tokens import end_tokens
 
@@ -56,15 +54,6 @@ class Row:
     """The token before the answer, if the answer starts in the middle of a text."""
     end: list[int] = field(default_factory=list)
     """The end token, if one ended the answer."""
-    search: Search | None = None
-    """It chooses the tokens under a constraint."""
-    guide: list[int] = field(default_factory=list)
-    """The constraint's second prompt."""
-
-    @property
-    def prompts(self) -> list[list[int]]:
-        """Each takes a row of the batch."""
-        return [self.prompt, self.guide] if self.guide else [self.prompt]
 
     @property
     def length(self) -> int:
@@ -106,22 +95,7 @@ class Decoder:
         return free if not self.rows or (self.joins and free >= max(1, batch_size // 4)) else 0
 
     def join(self, rows: list[Row]) -> None:
-        for row in rows:
-            if row.sampling.constraint:
-                row.search = Search(row.sampling.constraint, self._vocabulary, row.limit)
         self._waiting += rows
-
-    @cached_property
-    def _vocabulary(self) -> Vocabulary:
-        """Llama 2-style tokenizers put a space before a text's first word, so theirs follows a line break."""
-        tokenizer = self.tokenizer  # a cycle through `self` would keep the model's weights alive
-        encode = partial(tokenizer.encode, add_special_tokens=False)
-        before = encode("\n")
-        decode = cache(lambda tokens: text_of(tokenizer, list(tokens), before))
-        adds_space = decode(tuple(encode("a"))) != "a"
-        return Vocabulary(
-            (lambda text: encode(f"\n{text}")[len(before) :]) if adds_space else encode, decode, self._ends
-        )
 
     @torch.inference_mode()
     def step(self) -> list[Row]:
@@ -146,20 +120,16 @@ class Decoder:
         if self._waiting and (self.joins or self._batch is None):
             self._admit()
         assert self._batch is not None
-        rows, per_row = self._active, len(self._active[0].prompts)
-        places = [range(index * per_row, (index + 1) * per_row) for index in range(len(rows))]
+        rows = self._active
         sides = [row.length > self._switch for row in rows]
-        chosen = self._extend(rows, self._batch.logits.unflatten(0, (len(rows), per_row)))
-        for own, row in zip(places, rows, strict=True):
-            if row.search:
-                self._batch.mask_last_columns(own, row.search.list_visible())
+        chosen = self._extend(rows, self._batch.logits)
         crossed = [
             row.finish is None and (row.length > self._switch) != at for row, at in zip(rows, sides, strict=True)
         ]
         self._waiting += [row for row, left in zip(rows, crossed, strict=True) if left]  # their cache is stale
         going = _going([row.finish is None and not left for row, left in zip(rows, crossed, strict=True)])
         self._active = [rows[i] for i in going]
-        self._next = [chosen[i] for i in going for _ in places[i]], [place for i in going for place in places[i]]
+        self._next = [chosen[i] for i in going], going
         if not going:
             self._batch = None
         return [row for row in rows if row.finish is not None]
@@ -175,45 +145,30 @@ class Decoder:
         rows = [row for index, row in enumerate(self._waiting) if index in taken]
         self._waiting = [row for index, row in enumerate(self._waiting) if index not in taken]
         self._active = [*self._active, *rows]
-        for row in rows:
-            if row.search:
-                row.search.commit()
         return rows
 
     def _admit(self) -> None:
-        kinds = [(row.length > self._switch, bool(row.guide)) for row in self.rows]
+        kinds = [row.length > self._switch for row in self.rows]
         fits = [kind == kinds[0] for kind in kinds[len(self._active) :]]
         if self._active and not all(fits):
             return  # let the batch run out, or the other kind would wait forever
         if rows := self._take(fits):
-            texts = [prompt + row.tokens for row in rows for prompt in row.prompts]
+            texts = [row.prompt + row.tokens for row in rows]
             worth = pays(self.model, len(set(map(tuple, texts))) * max(map(len, texts)))
             grouped = self.joins and worth and fast_paths.allows(self.model, "shared_prefixes")
             new = Batch(self.model, texts, self._pad, own_cache=self.joins, grouped=grouped)
             self._batch = new if self._batch is None else self._batch.with_(new)
 
     def _extend(self, rows: list[Row], logits: torch.Tensor) -> list[int]:
-        """Choose each row's next token, add it, and return the tokens. `logits`: (rows, prompts, vocabulary)."""
+        """Choose each row's next token, add it, and return the tokens. `logits`: (rows, vocabulary)."""
         uniform = [row.noise[len(row.tokens)] for row in rows]
-        chosen = choose(penalised(logits[:, 0], rows), [row.sampling for row in rows], uniform)
-        for place, row in enumerate(rows):
-            if row.search:
-                chosen[place] = self._search_token(row, row.search, logits[place])
-            _grow(row, chosen[place], self._ends, self.tokenizer)
+        chosen = choose(penalised(logits, rows), [row.sampling for row in rows], uniform)
+        for row, token in zip(rows, chosen, strict=True):
+            _grow(row, token, self._ends, self.tokenizer)
             if row.finish is None and self.ends_early and self.ends_early(row):
                 row.finish = "stop"
         report_tokens(len(rows), sum(row.finish is not None for row in rows))
         return chosen
-
-    def _search_token(self, row: Row, search: Search, logits: torch.Tensor) -> int:
-        """Set the row's tokens to those before the one returned. A row that cannot go on is cut off."""
-        if not self.joins:
-            search.commit()
-        if (tokens := search.step(logits)) is None:
-            row.limit = len(row.tokens)
-            return next(token for token in range(len(logits)) if token not in self._ends)
-        row.tokens = list(tokens[:-1])
-        return tokens[-1]
 
     def _generate(self) -> list[Row]:
         """Decode a batch to its end with transformers' `generate`. Rows of equal length need no padding."""
@@ -224,7 +179,7 @@ class Decoder:
             going = [index for index, row in enumerate(rows) if row.finish is None]
             forced = torch.zeros_like(scores)
             if going:
-                forced[going, self._extend([rows[index] for index in going], scores[going, None].float())] = 1.0
+                forced[going, self._extend([rows[index] for index in going], scores[going].float())] = 1.0
             return forced
 
         def finished(ids: torch.Tensor, scores: Any, **_: Any) -> torch.Tensor:

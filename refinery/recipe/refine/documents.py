@@ -156,7 +156,7 @@ def write_questions_spec(
     if writer.url:
         local, models = None, Block(models=merge_blocks(writer.outline_entry("self"), judge.outline_entry("judge")))
     else:
-        local = fit_writer(model, rows, overrides, target, log, may_search=False, least_tokens=REPLY_TOKENS)
+        local = fit_writer(model, rows, overrides, target, log, least_tokens=REPLY_TOKENS)
         models = merge_blocks(sections.outline_models(model, local.settings, judge), local.premises)
     is_lab = local is not None and local.settings.tier == "lab"
     check = outline_reader(judge, is_lab=is_lab, on_trial=None if local else "self")

@@ -45,7 +45,6 @@ class Writer:
     """A local one with the time for a copy edit beside its paraphrases."""
     is_strict: bool = False
     """Its rewrites are good enough to be saved by restoring a sentence."""
-    is_constrained: bool = False
 
 
 def asks_for_solutions(rows: Rows, purpose: RewritePurpose | None) -> bool:
@@ -95,8 +94,6 @@ def outline_rewording(
         steps["verified"] = {"op": "check_answer"}, "the rewrite gives the row's answer"
     elif purpose.lowers_loss and has_rules_alone and is_trained_on:
         steps["verified"] = {"op": "semantic_filter"}, "a cosine sees a change of subject, which rules do not"
-    if writer.is_constrained:
-        steps["reverted"] = {"op": "revert_edits"}, "an edit that raises the loss is taken back"
     if writer.is_strict:
         restoring = "If no rewrite passes, a doubtful sentence gives way to the reference's."
         steps["restored"] = {"op": "restore_sentences", **check}, restoring
@@ -133,13 +130,9 @@ def _outline_drafts(purpose: RewritePurpose, writer: Writer) -> dict[str, Any]:
     keys: dict[str, Any] = {"op": "rewrite"}
     if writer.name != "self":
         keys["model"] = writer.name
-    if writer.is_constrained:
-        keys["preset"] = Entry("constrained", "it keeps the content words; `closer` rewords freely")
-        keys["paraphrases"] = Entry(4, "for a short answer that would stay a copy")
-    else:
-        keys |= outline_prompt(purpose, writer.samples)
-        if writer.is_large:
-            keys["copy_edit"] = Entry(True, "a further text, which keeps the answer's own terms")
+    keys |= outline_prompt(purpose, writer.samples)
+    if writer.is_large:
+        keys["copy_edit"] = Entry(True, "a further text, which keeps the answer's own terms")
     if writer.tier == "lab" and purpose is not CLOSER:  # it knows no other prompt; closer takes it by itself
         keys["prompt"] = PROMPTS["rewrite"]
     return keys | {"max_tokens": writer.max_tokens}

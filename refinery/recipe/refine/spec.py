@@ -2,9 +2,8 @@
 
 The drafts of a row under the purpose closer:
 
-    a local writer of 1B or more, English   1 under a constraint; then 4 paraphrases, if a short answer stays a copy
-    the same, where it cannot search        4 paraphrases and a copy edit; also in another language
-    a smaller writer, or a server           2 paraphrases; 3 on a GPU
+    a local writer of 1B or more    4 paraphrases and a copy edit
+    a smaller writer, or a server   2 paraphrases; 3 on a GPU
 
 mend and translate take one greedy text. shorten and an instruction sample two, or three on a GPU.
 """
@@ -81,7 +80,6 @@ class LocalWriter:
     settings: Settings
     premises: Block
     """The overrides that the settings were chosen with."""
-    is_constrained: bool
 
 
 def name_rows(rows: str) -> str:
@@ -135,7 +133,7 @@ def write_refining_spec(
     if chosen.instruction and not (judge.model or writer.url or _read_key(overrides, LAST_STEP, "unchecked")):
         cure = f"name one with --judge, or accept unchecked texts with --set graph.{LAST_STEP}.unchecked=pass"
         raise UserError(f"--purpose: only a judge can tell whether the instruction was followed; {cure}")
-    solves = asks_for_solutions(rows, chosen) and not (fuse or _read_preset(overrides))
+    solves = asks_for_solutions(rows, chosen) and not (fuse or _read_key(overrides, FIRST_STEP, "preset"))
     plan = [describe_purpose(chosen), describe_checks(chosen, judge, writer)]
     if solves:
         plan = [f"{solving.describe_solving(rows)}.", solving.describe_guiding(judge, writer)]
@@ -151,9 +149,8 @@ def write_refining_spec(
     if writer.url:
         local, models = None, Block(models=merge_blocks(writer.outline_entry("self"), judge.outline_entry("judge")))
     else:
-        may_search = chosen.lowers_loss and not solves
         least_tokens = round_up(longest / 3, 32) if texts == "all" else 0  # the usual limit is the answers'
-        local = fit_writer(model, rows, overrides, target, log, may_search=may_search, least_tokens=least_tokens)
+        local = fit_writer(model, rows, overrides, target, log, least_tokens=least_tokens)
         models = merge_blocks(sections.outline_models(model, local.settings, judge), local.premises)
     drafting = describe_writer(rows, chosen, local, longest)
     graph, data = (outline_splitting(texts), TURNS_STEP) if is_split else (Block(), SOURCE)
@@ -221,45 +218,29 @@ def fit_writer(
     path: Path,
     log: Callable[[str], None],
     *,
-    may_search: bool,
     least_tokens: int = 0,
 ) -> LocalWriter:
     if ("/" in model or Path(model).exists()) and (wrong := no_weights(model)):
         raise UserError(f"--model: {wrong}")
     start, premises = read_premises(model, overrides, path)
     with using_device(start.device), needed_by("a local model"):
-        from refinery.models.local.kv_cache import can_join
-        from refinery.models.local.search import MAX_DISCARDED
-
         machine, base = heed_dtype(find_machine(), start), load_base(start)
         settings = choose_settings(base, rows, machine, {}, rewrites=True)
         room = min(least_tokens + settings.reasoning_tokens, settings.context // 2) if least_tokens else 0
         settings = replace(settings, rewrite_tokens=max(settings.rewrite_tokens, room))
-        can_search = may_search and can_join(base.skeleton) and _read_preset(overrides) in (None, "constrained")
-        is_constrained = can_search and _is_strict(settings, rows) and not settings.reasoning_tokens
-        written = settings.rewrite_tokens * (1 + MAX_DISCARDED * is_constrained)
-        prompts = 1 + is_constrained  # the guide's row is padded to the other's length
-        inference = choose_inference(base.skeleton, prompts * (settings.longest_row + PROMPT_TOKENS + written), machine)
+        tokens = settings.longest_row + PROMPT_TOKENS + settings.rewrite_tokens
+        inference = choose_inference(base.skeleton, tokens, machine)
         if not inference.batch_size:
             needs = f"it needs about {format_bytes(inference.memory)}, too much for {machine}"
             raise UserError(f"model {model}: {needs}; take a smaller model, or a server's URL")
         settings = replace(settings, inference=inference)
-        vllm_context = None if is_constrained else choose_vllm_context(start, base, settings, overrides, log)
-        return LocalWriter(replace(settings, vllm_context=vllm_context), premises, is_constrained)
-
-
-def _read_preset(overrides: Sequence[str]) -> str | None:
-    """The steps after the first depend on its preset, so the user's is needed before there is a spec."""
-    return _read_key(overrides, FIRST_STEP, "preset")
+        vllm_context = choose_vllm_context(start, base, settings, overrides, log)
+        return LocalWriter(replace(settings, vllm_context=vllm_context), premises)
 
 
 def _read_key(overrides: Sequence[str], step: str, key: str) -> str | None:
+    """Some steps depend on a key of another, so the user's value is needed before there is a spec."""
     return parse(f"graph: {{{step}: {{{key}: null}}}}", "--set", overrides).data["graph"][step].get(key)
-
-
-def _is_strict(settings: Settings, rows: Rows) -> bool:
-    """The search is tuned for a large writer, and its thesaurus is English."""
-    return settings.parameters >= LARGE_WRITER and rows.is_english
 
 
 def _outline_source(rows: Rows) -> Block:
@@ -283,8 +264,7 @@ def describe_writer(rows: Rows, purpose: RewritePurpose, local: LocalWriter | No
         samples=4 if is_large else {"gpu": 3, "lab": 1}.get(settings.tier, 2),
         max_tokens=choose_rewrite_tokens(purpose, settings),
         is_large=is_large,
-        is_strict=purpose.lowers_loss and _is_strict(settings, rows),
-        is_constrained=local.is_constrained,
+        is_strict=is_large and rows.is_english,
     )
 
 
