@@ -213,6 +213,12 @@ class Pace:
         if self._replies >= self.room:
             self._round()
 
+    def time_out(self) -> None:
+        """A slow server queues what it cannot take, so each request that waited in vain was one too many."""
+        self.limit = max(1.0, self.limit - 1)
+        self.room = math.floor(self.limit)
+        self._growth, self._best = GENTLE_GROWTH, 0.0
+
     def _round(self) -> None:
         share = self._refused / self._replies
         rate = (self._replies - self._refused) / max(time.perf_counter() - self._since, 1e-6)

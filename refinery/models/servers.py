@@ -267,6 +267,8 @@ class ServerPool:
             server.bad = 0
         if failure is None or failure.reason == "rate_limited":
             server.pace.reply(failure is not None)
+        if failure and failure.reason == "timeout":
+            server.pace.time_out()
         if failure and failure.reason == "rate_limited" and failure.wait and server.pace.room == 1:
             server.rest_until = time.perf_counter() + failure.wait  # earlier requests would be refused too
         if self._waiting:

@@ -95,7 +95,8 @@ class ModelSpec(Section):
     concurrency: PositiveInt = 64
     """Maximum requests in flight per server; fewer while it refuses requests or more would only queue."""
     timeout: PositiveFloat = 120.0
-    """Seconds per try. After a timeout the next try has twice as long, up to four times."""
+    """Seconds per try. After a timeout the next try has twice as long, up to four times, and fewer requests are
+    sent at once."""
     total_timeout: PositiveFloat | None = None
     """Seconds for a request with all its tries and the waits between them."""
     retries: int = Field(default=8, ge=0)

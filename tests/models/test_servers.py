@@ -5,6 +5,7 @@ import json
 import random
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -367,3 +368,22 @@ def test_prefill_completion_and_schema_on_the_wire() -> None:
 def test_a_servers_template_is_its_own() -> None:
     with pytest.raises(UserError, match=r"models.judge: the chat template is the server's own"):
         run(spec("http://127.0.0.1:9/v1"), lambda model: model.user_slot())
+
+
+def test_a_slow_server_gets_fewer_requests_once_they_time_out() -> None:
+    """It answers one at a time, and works on a request even if its caller has left."""
+    turn, arrivals = threading.Lock(), []
+
+    def answer_in_turn(prompt: str) -> str:
+        arrivals.append(prompt)
+        with turn:
+            time.sleep(0.1)
+        return "Yes."
+
+    async def work(model: Any) -> int:
+        assert all(isinstance(each, Reply) for each in await ask(model, 16))
+        return model.servers.servers[0].pace.room
+
+    with loopback.saying(answer_in_turn) as url:
+        room = run(spec(url, concurrency=16, timeout=0.45), work)
+    assert room <= 8 and len(arrivals) > 16
