@@ -60,7 +60,8 @@ MARKED = re.compile(r"(?<=<!-- worked -->\n).*?(?=<!-- end -->)", re.DOTALL)
 MODEL, RULE = GRANITE, "number"
 OVERRIDES = ["evaluate.skill_items=all", "evaluate.max_tokens=512"]
 WITH_GUIDED = [*BFLOAT16, "graph.rewritten.unchecked=pass"]
-OWN_ALONE = ["graph.rewritten.fallback=drop", "graph.faithful.fallback=drop"]
+OWN_ALONE = ["graph.rewritten.fallback=drop", "graph.faithful.fallback=drop", "train.select.limit=2"]
+"""Validation chooses nothing, since an arm has one candidate."""
 SEEN_ROWS, ROWS, TEST_ITEMS = 4000, 556, 600
 ARMS = (BASE, "sft", "sft_own", "sft_refined", "anchored")
 PIECES = ("refine", *ARMS)
