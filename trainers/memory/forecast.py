@@ -269,7 +269,8 @@ def _count_general(spec: Spec) -> float:
         return 0.0
     others = [name for name in settings.general if name not in (SUITE, *SKILLS)]
     has_suite, times = len(others) < len(settings.general), {"few": 1, "staged": 2.3, "all": 4}[settings.skill_items]
-    return has_suite * times * _count_suite() + len(others) * (settings.limit or SKILL_ITEMS) * 2 * ITEM_PROMPT
+    items = sum(settings.get_limit(name) or SKILL_ITEMS for name in others)
+    return has_suite * times * _count_suite() + items * 2 * ITEM_PROMPT
 
 
 def _count_refining(spec: Spec, step: StepSpec, rows: int, task_item: float) -> float:

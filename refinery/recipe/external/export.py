@@ -64,7 +64,7 @@ def export(
     owner, notes = spec or find_spec(store), list[str]()
     if owner:
         take_up_edits(owner, notes.append)
-    if owner and step == REVIEWED and not _has_step(points, step):  # no run has applied the decisions yet
+    if owner and step == REVIEWED and _awaits_review(owner, points):
         step = list_delivered(owner)[-1]
     chosen = choose_point(points, step)
     row = _step(store, chosen, step)
@@ -87,8 +87,10 @@ def export(
     return Exported(to, counts, Counter(left_out.values()), chosen.title if len(points) == 1 else "", notes)
 
 
-def _has_step(points: Sequence[PointSteps], name: str) -> bool:
-    return any(step["name"] == name for point in points for step in point.steps)
+def _awaits_review(spec: Spec, points: Sequence[PointSteps]) -> bool:
+    """Whether no run has added the step REVIEWED yet, and the spec has no other of that name."""
+    is_own = REVIEWED in spec.graph and spec.graph[REVIEWED].op != REVIEW
+    return not is_own and all(step["name"] != REVIEWED for point in points for step in point.steps)
 
 
 def _decide(
