@@ -28,7 +28,7 @@ The design, fixed before any test item was read:
                 and sft had been tested, and before either refined arm was.
 
 sft_own was added later, and its design fixed before it ran: sft on the model's own solutions alone, without guided ones
-and without the rows that it did not solve. It refines its own rows and learns in float32, in about two core hours.
+and without the rows that it did not solve. It refines its own rows and learns in float32, in about three core hours.
 """
 
 import argparse
