@@ -93,9 +93,7 @@ def test_a_log_gets_a_line_a_step_and_not_one_a_row(tmp_path, monkeypatch):
         assert done.code == 0
         lines = [line for line in done.err.splitlines() if line.startswith("refine: ")]
         assert [line.split()[1] for line in lines] == ["rewritten", "agrees", "fused"]
-        assert re.fullmatch(
-            r"refine: rewritten 60/60, [\d.,]+ rows/s, took .*, 60 changed, 120 requests, .*tokens/s", lines[0]
-        )
+        assert re.fullmatch(r"refine: rewritten 60/60, [\d.,]+ rows/s, took .*, 60 changed, 120 requests", lines[0])
         assert "source: 60 rows: 60 kept; read" in done.err
         assert re.search(r"not refined at agrees: \d+\.\d% of 60 rows \(disagrees \d+\)", done.err)
         again = call("run", "spec.yaml", "--stage", "refine")
