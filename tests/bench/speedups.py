@@ -2,8 +2,8 @@
 
     python -m tests.bench.speedups FOLDER    # resumes; reads Banking77 from the folder in REFINERY_DATA
 
-SmolLM2-135M learns 200 messages on one thread. Steps and items are cut to about a quarter, so that four runs take half
-an hour. Each run switches one thing off, and starts without cached answers.
+SmolLM2-135M learns 200 messages on one thread. Steps and items are cut to about a quarter, so that four runs take 40
+minutes. Each run switches one thing off, and starts without cached answers.
 """
 
 import json
