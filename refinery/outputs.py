@@ -1,4 +1,4 @@
-"""Write files whole or not at all, and those for the user without destroying one of theirs.
+"""Write a file for the user without destroying one of theirs.
 
 The digest of each output is recorded in the hidden folder RECORDS beside it. So a command can tell its own unchanged
 file, which it replaces, from one that was edited or is somebody else's.
@@ -69,30 +69,6 @@ def _lock_folder(folder: Path) -> AbstractContextManager[object]:
     from filelock import FileLock  # commands that write nothing start without it
 
     return FileLock(folder / ".lock", blocking=False, fallback_to_soft=False)
-
-
-@contextmanager
-def writing_atomically(path: Path, *, concurrent: bool = False) -> Iterator[Path]:
-    """Yield a path to write, which is then renamed to `path`. Unlike `replacing`, it keeps nothing that was there.
-
-    What a kill leaves is removed by the next write. With `concurrent`, several processes may write `path` at once; each
-    then has a name of its own, which nothing removes after a kill.
-    """
-    partial = path.with_name(f".{path.name}.{os.getpid() if concurrent else 'partial'}")
-    path.parent.mkdir(parents=True, exist_ok=True)
-    _remove(partial)
-    try:
-        yield partial
-        partial.replace(path)
-    finally:
-        _remove(partial)
-
-
-def _remove(path: Path) -> None:
-    if path.is_dir():
-        shutil.rmtree(path, ignore_errors=True)
-    else:
-        path.unlink(missing_ok=True)
 
 
 def refuse_unwritable(path: Path, cure: str) -> None:

@@ -9,7 +9,8 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from refinery.outputs import cache_folder, writing_atomically
+from refinery.atomic import writing_atomically
+from refinery.outputs import cache_folder
 
 
 def restore_answers(saved: Path) -> None:

@@ -12,11 +12,11 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
+from refinery.atomic import writing_atomically
 from refinery.models import weights
 from refinery.models.quiet import quiet
 from refinery.models.tokens import end_tokens
 from refinery.models.weights import settings_in
-from refinery.outputs import writing_atomically
 from trainers.folder import open_to_readers
 from trainers.weights.adapter import ADAPTER
 from trainers.weights.tokenizer_files import write_tokenizer

@@ -4,9 +4,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from refinery.atomic import writing_atomically
 from refinery.errors import UserError
 from refinery.models import weights
-from refinery.outputs import writing_atomically
 from trainers import processes
 from trainers.folder import STATE
 from trainers.job import Run, TrainJob, get_compute_dtype

@@ -22,7 +22,7 @@ from refinery.errors import UserError
 
 USED_CELL = re.compile(rb"""<(?:\w+:)?c\s[^<>]*?\br=["']([A-Z]{1,3})(\d{1,10})["'][^<>]*(?<!/)>(?!</)""")
 """A cell with content; one that is only formatted has none, and calamine skips it."""
-STYLED_CELL = re.compile(rb"""<(?:\w+:)?c(?=[^<>]*\ss=["'](\d+))[^<>]*\sr=["']([A-Z]{1,3})(\d{1,10})["']""")
+STYLED_CELL = re.compile(rb"""<(?:\w+:)?c(?=[^<>]*\ss=["'](\d+)["'])[^<>]*\sr=["']([A-Z]{1,3})(\d{1,10})["']""")
 TABLE, OFFICE = (f"{{urn:oasis:names:tc:opendocument:xmlns:{name}:1.0}}" for name in ("table", "office"))
 BINARY_ROW, BINARY_CELLS = 0, range(2, 12)
 """Record types of .xlsb: BrtRowHdr, and BrtCellRk to BrtFmlaError. Each begins with its row or column, from 0."""
