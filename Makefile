@@ -5,7 +5,7 @@ NEWEST ?= torch transformers trl peft accelerate lm-eval sentence-transformers
 NEWEST_TESTS ?= tests/families tests/trainers tests/models tests/evals tests/gpu
 export PYTHONDONTWRITEBYTECODE =# with bytecode kept, the commands that tests start begin sooner
 
-.PHONY: demo test test-slow test-zero test-vllm test-newest data lint generate site bench clean
+.PHONY: demo test test-slow test-zero test-trackers test-vllm test-newest data lint generate site bench clean
 
 demo: .venv/demo
 	$(BIN)/refinery init specs/lab_clinic.jsonl --model lab --answer-column remedy --to runs
@@ -23,6 +23,9 @@ test-slow: .venv/ready  # three processes for two cores: many of these tests wai
 
 test-zero: .venv/zero
 	OMP_NUM_THREADS=1 DS_ACCELERATOR=cpu PYTHONPATH=.venv/zero $(BIN)/python -m pytest tests/trainers/test_split_weights.py -k "died and not 0-"
+
+test-trackers: .venv/trackers
+	OMP_NUM_THREADS=1 PYTHONPATH=$$(echo $(CURDIR)/.venv/trackers/lib/*/site-packages) $(BIN)/python -m pytest --numprocesses 0 tests/trainers/test_trackers.py
 
 test-vllm: .venv/vllm/ready
 	OMP_NUM_THREADS=1 VLLM_HOST_IP=127.0.0.1 REFINERY_TEST_VLLM=$(CURDIR)/.venv/vllm/bin/vllm $(BIN)/python -m pytest -m vllm -o timeout=1800
@@ -68,6 +71,10 @@ $(BIN)/pip:  # an environment that is there already keeps its Python
 
 .venv/zero: | .venv/ready  # DeepSpeed, apart: on the path it adds seconds of imports to every training
 	$(BIN)/python -m pip install --quiet --no-deps --no-build-isolation --target $@ deepspeed==0.20.4 einops hjson py-cpuinfo
+
+.venv/trackers: | .venv/ready  # apart for the same reason; MLflow's local store needs sqlalchemy and alembic
+	$(BIN)/python -m pip install --quiet --no-compile --no-warn-script-location --constraint constraints.txt --prefix $@ \
+		mlflow-skinny==3.19.0 sqlalchemy alembic tensorboard==2.22.0 wandb==0.33.0 trackio==0.47.1
 
 # vLLM's CPU build, apart since it needs an older torch and numpy. Its metadata asks for a build of torch that PyPI lacks.
 # The program looks its version up under the name vllm. torchvision is the one for that torch, which a newer one would replace;

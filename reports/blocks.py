@@ -6,7 +6,7 @@ A block holds plain text only, never markup. Row texts, names and prompts are un
 import itertools
 import re
 import unicodedata
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, Self
 
@@ -34,13 +34,20 @@ class See:
     text: str
 
 
-Span = str | Strong | Mono | See
+@dataclass(frozen=True)
+class Aside:
+    """A few words that qualify those before them; the page sets them smaller, and keeps them on one line."""
+
+    text: str
+
+
+Span = str | Strong | Mono | See | Aside
 Text = Span | Sequence[Span]
 """A span, or several without a space between them."""
 
 
 def spans(text: Text) -> list[Span]:
-    return [text] if isinstance(text, str | Strong | Mono | See) else list(text)
+    return [text] if isinstance(text, Span) else list(text)
 
 
 def plain(text: Text) -> str:
@@ -53,14 +60,6 @@ def listed(names: Sequence[str]) -> list[Span]:
     found: list[Span] = []
     for name in names:
         found += [", ", Mono(name)]
-    return found[1:]
-
-
-def said_of(names: Mapping[str, str], kind: type[Strong | Mono] = Strong) -> list[Span]:
-    """Return each name followed by its description, separated by semicolons."""
-    found: list[Span] = []
-    for name, words in names.items():
-        found += ["; ", kind(name), f" {words}"]
     return found[1:]
 
 
@@ -191,6 +190,8 @@ class Figure:
     caption: str = ""
     marks: str = ""
     """How to read the chart; shown only if it is drawn."""
+    file: str = ""
+    """The SVG file that Markdown shows in place of `data`."""
 
 
 @dataclass(frozen=True)
@@ -208,6 +209,8 @@ class Side:
     """Texts next to each other, each under its label: (label, text, remark)."""
 
     columns: Sequence[tuple[str, str, str]]
+    is_brief: bool = False
+    """Each text is one line, so Markdown lists them."""
 
 
 @dataclass(frozen=True)
@@ -271,6 +274,8 @@ def lowered(block: Block) -> Block:
             return replace(block, level=min(4, block.level + 1))
         case Details():
             return replace(block, blocks=[lowered(one) for one in block.blocks])
+        case Figure():
+            return replace(block, file="")
         case Paragraph():
             return replace(block, text=unlinked(block.text))
         case Bullets():

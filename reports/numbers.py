@@ -142,14 +142,6 @@ def _with_interval(
     return f"{text} [{fixed(low, places, sign)}, {fixed(high, places, sign)}]"
 
 
-def amount(change: Interval) -> str:
-    """The magnitude of a change, for a sentence that gives its direction: a loss of "6.8 [4.5, 9.1]" points."""
-    value, low, high = (number(part) for part in (change.value, change.low, change.high))
-    return _with_interval(
-        Range(-value, -high, -low, is_cosine(change)) if value < 0 else change, bounds=(-math.inf, 100.0)
-    )
-
-
 def half_width(change: Interval) -> str:
     """The half-width of a change's interval, in points: "± 1.9"."""
     half = 50 * (number(change.high) - number(change.low))

@@ -1,12 +1,13 @@
 """Builds a report from the store: an HTML page and Markdown for people; LaTeX, CSV and JSON for papers and programs.
-This module writes the title and the lines under it; everything else comes from sections.
 
-A section is a file under reports/sections. The same store always gives a byte-identical report. Several specs, or the
-points of a matrix, make one report: first the shared part (several_specs.py), then each spec's own.
+A report is one page and its details. The HTML has the details folded below the page, and Markdown has them on request.
+Both come from sections, which are the files under reports/sections. The same store always gives a byte-identical
+report. Several specs, or the points of a matrix, make one report, whose page is their shared part (several_specs.py).
 """
 
 import json
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from evals.compare.comparable import judge
@@ -16,22 +17,37 @@ from refinery.spec import catalog
 from refinery.spec.spec import Spec
 from refinery.store.store import Store
 from reports import numbers, several_specs
-from reports.blocks import Block, Heading
+from reports.blocks import Block, Figure, Heading, Mono, Paragraph
 from reports.data import ReportData, is_primary, origin
 from reports.formats import html, latex, markdown, tables
 from reports.gather.rows import gather
+from reports.sections.verdict import CHART
 
 ORDER = (
-    "methods", "verdict", "facts", "fields", "summary", "pareto", "forgetting", "answers", "thinking", "recovery",
+    "verdict", "methods", "facts", "fields", "summary", "pareto", "forgetting", "answers", "thinking", "recovery",
     "imported", "items", "attribution", "sensitivity", "factorial", "stages", "gate", "rewriters", "training",
     "movement", "tuning", "funnel", "diagnostics", "examples", "cost", "provenance",
 )  # fmt: skip
-"""The default order; unlisted sections go just before provenance."""
+"""The default order; the sections of plug-ins go just before provenance, and stand on the page."""
 
 FILES = {"html": "report.html", "markdown": "report.md", "latex": "tables.tex", "csv": "tables", "json": "report.json"}
 FORMATS = tuple(FILES)
 USUAL = ("markdown", "html")
 """The formats that a run writes."""
+WITHOUT_MODELS = ("summary", "funnel")
+"""The sections on the page if no models were compared."""
+MORE = Paragraph(["The details are in report.html; ", Mono("refinery report --long"), " adds them here."])
+
+
+@dataclass(frozen=True)
+class Document:
+    title: str
+    lines: Sequence[str]
+    """Facts under the title."""
+    page: Sequence[Block]
+    details: Sequence[Block] = ()
+    reports: Sequence[ReportData] = ()
+    """Whose numbers go into the CSV and JSON."""
 
 
 def build(store: Store, spec: Spec, out_dir: Path, formats: Sequence[str] = USUAL) -> dict[str, Path]:
@@ -41,52 +57,60 @@ def build(store: Store, spec: Spec, out_dir: Path, formats: Sequence[str] = USUA
 
 def write(data: ReportData, out_dir: Path, formats: Sequence[str] = USUAL) -> dict[str, Path]:
     """Like `build`, for data that is already gathered."""
-    return write_blocks(f"Report of {data.label}", facts(data), render(data), [data], out_dir, formats)
+    return write_document(compose([data]), out_dir, formats)
 
 
-def write_several(reports: Sequence[ReportData], out_dir: Path, formats: Sequence[str] = USUAL) -> dict[str, Path]:
-    """Write one report for several specs; a single spec gets its usual report."""
+def compose(reports: Sequence[ReportData]) -> Document:
+    """Sections that a spec or a plug-in names are on the page."""
+    names = default_sections()
+    shown = [name for name in names if name not in ORDER or any(data.spec.report.sections for data in reports)]
     if len(reports) == 1:
-        return write(reports[0], out_dir, formats)
-    names = list(dict.fromkeys(data.spec.name for data in reports))
+        data = reports[0]
+        shown += ["verdict"] if data.comparison else WITHOUT_MODELS
+        page, details = render(data, shown), render(data, [name for name in names if name not in shown])
+        return Document(f"Report of {data.label}", facts(data), page, details, reports)
+    title = f"Report of {', '.join(dict.fromkeys(data.spec.name for data in reports))}"
     lines = [f"{data.label}: {line}" for data in reports for line in facts(data)]
-    blocks = several_specs.render(reports, render, default_sections())
-    return write_blocks(f"Report of {', '.join(names)}", lines, blocks, reports, out_dir, formats)
+    shared, each = several_specs.render_shared(reports), several_specs.render_each(reports, render, names)
+    if shown:
+        return Document(title, lines, [*shared, *each], [], reports)
+    return Document(title, lines, shared, each, reports)
 
 
-def write_blocks(
-    title: str,
-    lines: Sequence[str],
-    blocks: Sequence[Block],
-    reports: Sequence[ReportData],
-    out_dir: Path,
-    formats: Sequence[str],
-) -> dict[str, Path]:
-    """Write each format and return its path: a file, or a folder for CSV."""
+def write_document(document: Document, out_dir: Path, formats: Sequence[str], *, long: bool = False) -> dict[str, Path]:
+    """Write each format and return its path: a file, or a folder for CSV. `long`: Markdown has the details too."""
     out_dir.mkdir(parents=True, exist_ok=True)
+    title, lines, blocks = document.title, document.lines, [*document.page, *document.details]
     paths = {each: out_dir / FILES[each] for each in formats}
     for each, path in paths.items():
         match each:
             case "html":
-                write_output(path, html.render(title, lines, blocks))
+                write_output(path, html.render(title, lines, document.page, document.details))
             case "markdown":
-                write_output(path, markdown.render(title, lines, blocks))
+                shown = blocks if long or not document.details else [*document.page, MORE]
+                write_output(path, markdown.render(title, lines, shown))
+                for block in document.page:
+                    if isinstance(block, Figure) and block.file and block.chart:
+                        write_output(out_dir / block.file, html.render_chart(block))
             case "latex":
                 write_output(path, latex.render(title, blocks))
             case "json":
-                value = json.loads(as_json(tables.json_of(title, lines, blocks, reports)))
+                value = json.loads(as_json(tables.json_of(title, lines, blocks, document.reports)))
                 write_output(path, json.dumps(value, indent=1, ensure_ascii=False) + "\n")
             case "csv":
                 path.mkdir(exist_ok=True)
-                for name, text in tables.csv_files(blocks, reports).items():
+                for name, text in tables.csv_files(blocks, document.reports).items():
                     write_output(path / name, text)
     return paths
 
 
 def refuse_foreign_files(out_dir: Path, formats: Sequence[str]) -> None:
     """Raise UserError if a folder that the user named has somebody else's file in the place of a report."""
-    for each in formats:
-        refuse_foreign(out_dir / FILES[each], "move it away, or name another folder with --out")
+    names = [FILES[each] for each in formats]
+    if "markdown" in formats:
+        names.append(CHART)
+    for name in names:
+        refuse_foreign(out_dir / name, "move it away, or name another folder with --out")
 
 
 def render(data: ReportData, only: Sequence[str] | None = None) -> list[Block]:

@@ -1,7 +1,7 @@
 """Word a `ModelVerdict`. Nothing is decided here: every verb follows from an outcome (evals/compare/verdict.py)."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from evals.compare.items import BASE
@@ -14,6 +14,7 @@ from evals.compare.outcomes import (
     CutOff,
     DoubtfulGain,
     ModelVerdict,
+    Setting,
     SkillResult,
     TaskResult,
 )
@@ -49,8 +50,23 @@ MEASURES = {
     "loss": (LOSS_VERBS, "its loss in bits per byte is"),
 }
 BETWEEN_MODELS = TASK_VERBS | {"learnt": "is better at the task", "worse": "is worse at the task"}
+OUTCOMES = {
+    "learnt": "learnt by {}",
+    "improved": "improved by {}",
+    "commonest": "not shown to beat the commonest answer with {}",
+    "mixed": "worse in part with {}",
+    "worse": "worse with {}",
+    "no gain shown": "no significant gain with {}",
+    "kept": "kept by {}",
+    "lost": "lost by {}",
+    "undecided": "undecided for {}",
+    "not testable": "not testable for {}",
+}
+"""For several models with one outcome."""
 NAMED = 3
 """Lost skills that a sentence names; the table has all."""
+FEW_CUT = 0.005
+"""A smaller share of answers that were cut off would be shown as 0%."""
 
 
 class Role(NamedTuple):
@@ -79,6 +95,8 @@ RECALL_TESTS = (RECALL, f"{RECALL}_judged", f"{RECALL}_similarity", f"{RECALL}_l
 
 def title_task(task: TaskResult, otherwise: str = "") -> str:
     """Return the title of a domain result's row; by default its benchmarks' names."""
+    if task.measure == "loss":
+        return ", ".join(task.benchmarks)
     if task.measure == "similarity":
         is_unique = otherwise or task.benchmarks[0] in ("heldout_similarity", *RECALL_TESTS)
         return "similarity" if is_unique else f"{task.benchmarks[0]} (similarity)"
@@ -132,13 +150,45 @@ def describe_skills(verdict: ModelVerdict) -> str:
         return "General skill was not measured."
     if general.outcome == "not testable":
         return f"This test cannot tell what it forgot: {_name(verdict.reference)} gets too few general items right."
+    weakest = "" if verdict.skills_that_are("lost") else _name_weakest(verdict, general)
+    return _join_clauses(f"It {_describe_general(verdict, general)}", weakest, _describe_spill(verdict))
+
+
+def describe_briefly(verdict: ModelVerdict) -> str:
+    """Return one sentence on what a model gained and lost, to stand beside those on other models."""
+    task, general, clauses = verdict.task, verdict.general, []
+    if task:
+        clauses.append(f"{_choose_verb(verdict, task)} ({_span(task)})")
+    for loss in verdict.beside:
+        if loss.measure == "loss" and loss.outcome != "no gain shown" and not (task and task.measure == "loss"):
+            direction = "lowered" if loss.outcome == "improved" else "raised"
+            clauses.append(f"{direction} {title_task(loss)} ({_span(loss)})")
+    if general and general.outcome != "not testable":
+        clauses.append(_describe_general(verdict, general))
+    return _join_clauses(f"{verdict.model} {_list(clauses)}", _describe_spill(verdict)) if clauses else ""
+
+
+def group_outcomes(verdicts: Sequence[ModelVerdict]) -> list[str]:
+    """Return a sentence on the task and one on general skill, for more models than can have one each."""
+    sides: dict[str, dict[str, list[str]]] = {}
+    for verdict in verdicts:
+        for side, result in (("The task", verdict.task), ("General skill", verdict.general)):
+            if result:
+                sides.setdefault(side, {}).setdefault(result.outcome, []).append(verdict.model)
+    sentences = []
+    for side, groups in sides.items():
+        clauses = [OUTCOMES[outcome].format(_list(names)) for outcome, names in groups.items()]
+        sentences.append(f"{side}: {_join_clauses(*clauses)}")
+    return sentences
+
+
+def _describe_general(verdict: ModelVerdict, general: SkillResult) -> str:
+    """Return a clause without its subject."""
     tested = _list_tested(verdict)
     if lost := sorted(verdict.skills_that_are("lost"), key=_read_change):
         count = f"{len(lost)} of {len(tested)} skills, most of all " if len(lost) > NAMED else ""
-        return _join_clauses(f"It lost {count}{_list([*map(_name_fall, lost[:NAMED])])}", _describe_spill(verdict))
-    return _join_clauses(
-        f"It {_describe_mean(general, tested)}", _name_weakest(general, tested), _describe_spill(verdict)
-    )
+        return f"lost {count}{_list([*map(_name_fall, lost[:NAMED])])}"
+    return _describe_mean(general, tested)
 
 
 def describe_control(control: ModelVerdict | None) -> str:
@@ -165,13 +215,15 @@ def _describe_mean(general: SkillResult, tested: Sequence[SkillResult]) -> str:
         return f"is not shown to have kept {what} ({_span(general)})"
     if general.shows_drop:
         return f"may have lost up to {_points_up(general.largest_loss)} of {scope}"
-    return f"may have kept {scope}, but a loss of {_points_up(general.largest_loss)} cannot be ruled out"
+    verb = "scored higher" if general.after > general.before else "scored about the same"
+    return f"{verb} on {scope}, but a loss of {_points_up(general.largest_loss)} cannot be ruled out"
 
 
-def _name_weakest(general: SkillResult, tested: Sequence[SkillResult]) -> str:
+def _name_weakest(verdict: ModelVerdict, general: SkillResult) -> str:
     """Say what the mean leaves open."""
+    tested = _list_tested(verdict)
     if len(tested) == 1:
-        return "no other skill was tested"
+        return "no other skill was tested" if len(verdict.skills) == 1 else "no other skill could be tested"
     if general.fell:
         return f"it may have lost {_list([_name_fall(skill) for skill in tested if skill.name in general.fell])}"
     if all(skill.outcome == "kept" for skill in tested):
@@ -196,8 +248,8 @@ def _name_fall(skill: SkillResult) -> str:
     return f"{title_of(skill.name)} ({_span(skill)})"
 
 
-def _span(skill: SkillResult) -> str:
-    return f"{format_score(skill, skill.before)} to {format_score(skill, skill.after)}"
+def _span(result: SkillResult | TaskResult) -> str:
+    return f"{format_score(result, result.before)} to {format_score(result, result.after)}"
 
 
 def _join_clauses(*clauses: str) -> str:
@@ -212,7 +264,7 @@ def describe_caveats(verdict: ModelVerdict) -> list[str]:
     doubts = [_describe_doubt("gain", verdict.reference, gain) for gain in verdict.doubtful_gains]
     if verdict.doubtful_loss:
         doubts.append(_describe_doubt("loss", verdict.model, verdict.doubtful_loss))
-    return [*doubts, *([f"It {refusals}."] if refusals else []), *cut_off, *describe_untested(verdict)]
+    return [*doubts, *([f"{verdict.model} {refusals}."] if refusals else []), *cut_off, *describe_untested(verdict)]
 
 
 def _describe_doubt(change: str, cut_model: str, gain: DoubtfulGain) -> str:
@@ -232,16 +284,59 @@ def _offer_room(skill: str, max_tokens: int) -> str:
 
 
 def describe_untested(verdict: ModelVerdict) -> list[str]:
-    sentences = []
-    if untestable := [title_of(skill.name) for skill in verdict.skills_that_are("not testable")]:
-        sentences.append(f"Not testable, since {_name(verdict.reference)} is near the floor: {', '.join(untestable)}.")
+    sentences, reference = [], _name(verdict.reference)
+    if at_floor := [title_of(skill.name) for skill in verdict.skills_that_are("not testable") if not skill.cut_at]:
+        sentences.append(f"Not testable, since {reference} is near the floor: {', '.join(at_floor)}.")
     if cut := [skill for skill in verdict.skills if skill.cut_at]:
         limits = _list([f"{title_of(skill.name)} ({skill.cut_at:,} tokens)" for skill in cut])
         cure = _offer_room(cut[0].name, cut[0].cut_at)
-        sentences.append(f"Most of the base's answers were cut off at the limit in {limits}; {cure}.")
+        sentences.append(f"Not testable, since most answers of {reference} were cut off: {limits}; {cure}.")
     if verdict.not_compared:
         sentences.append(f"Not compared: {', '.join(verdict.not_compared)}.")
     return sentences
+
+
+def describe_setting(benchmark: str, setting: Setting) -> str:
+    """Return what can make the score differ from a published one, as "first items, 5-shot, 256 tokens"."""
+    may_be_published = _may_be_published(benchmark)
+    is_cut = describe_cut(setting.cut_before) or describe_cut(setting.cut_after)
+    parts = ["first items"] if setting.is_limited else []
+    if may_be_published and setting.shots is not None and setting.metric != "bits_per_byte":
+        parts.append(f"{setting.shots}-shot")
+    if setting.max_tokens and (may_be_published or is_cut):
+        parts.append(f"{setting.max_tokens:,} tokens")
+    if setting.prompts_cut:
+        parts.append(f"{numbers.counted(setting.prompts_cut, 'prompt')} truncated")
+    return ", ".join(parts)
+
+
+def _may_be_published(benchmark: str) -> bool:
+    """Tests that are made from the user's rows or from the lab have no score elsewhere."""
+    return not benchmark.startswith(("heldout", "lab_")) and benchmark not in (*ROLES, *RECALL_TESTS)
+
+
+def describe_cut(share: float) -> str:
+    """Return "92% cut off"; "" unless the token limit is known to have ended some answers."""
+    return f"{numbers.percent(share, 0)} cut off" if share >= FEW_CUT else ""
+
+
+def describe_settings(verdict: ModelVerdict) -> list[str]:
+    """Return sentences on the limits, for where they have no place beside the scores."""
+    limited, before, after = [], [], []
+    for name, setting in verdict.settings.items():
+        may_be_published = _may_be_published(name)
+        if may_be_published and setting.cut_before >= FEW_CUT:
+            before.append(f"{numbers.percent(setting.cut_before, 0)} in {name}")
+        if may_be_published and setting.cut_after >= FEW_CUT:
+            after.append(f"{numbers.percent(setting.cut_after, 0)} in {name}")
+        if setting.prompts_cut or (may_be_published and setting.is_limited):
+            limited.append(f"{name} ({describe_setting(name, setting)})")
+    lists = {
+        "Measured under limits": limited,
+        f"Answers of {_name(verdict.reference)} that were cut off": before,
+        f"Answers of {verdict.model} that were cut off": after,
+    }
+    return [f"{opening}: {_list(parts)}." for opening, parts in lists.items() if parts]
 
 
 def describe_refusals(verdict: ModelVerdict) -> str:
@@ -255,10 +350,23 @@ def describe_refusals(verdict: ModelVerdict) -> str:
 
 def describe_model(verdict: ModelVerdict) -> str:
     """Return all of a verdict as a paragraph; "" if nothing was measured."""
+    return " ".join([*_describe_outcomes(verdict), *describe_caveats(verdict), *describe_settings(verdict)])
+
+
+def describe_models(verdicts: Iterable[ModelVerdict]) -> list[str]:
+    """Return a paragraph on each model, and one with the caveats, which they mostly share."""
+    paragraphs, caveats = [], []
+    for verdict in verdicts:
+        paragraphs.append(" ".join(_describe_outcomes(verdict)))
+        caveats += [*describe_caveats(verdict), *describe_settings(verdict)]
+    return list(filter(None, [*paragraphs, " ".join(dict.fromkeys(caveats))]))
+
+
+def _describe_outcomes(verdict: ModelVerdict) -> list[str]:
     general = [describe_skills(verdict)] if verdict.general else []
     if verdict.task is None:
-        general = [f"{verdict.model} against {_name(verdict.reference)}: {sentence}" for sentence in general]
-    return " ".join([*([describe_task(verdict)] if verdict.task else []), *general, *describe_caveats(verdict)])
+        return [f"{verdict.model} against {_name(verdict.reference)}: {sentence}" for sentence in general]
+    return [describe_task(verdict), *general]
 
 
 def mark_answer(benchmark: str, value: float) -> str:

@@ -7,9 +7,9 @@ from evals.compare.items import BASE, Panel, Panels
 from reports import numbers
 from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table, lowered
 from reports.data import ReportData, called
-from reports.formats.terminal import comparison_table
 from reports.sections.factorial import factorial
 from reports.sections.sensitivity import sensitivity
+from reports.sections.summary import tabulate_means
 
 FEW = 3
 """With up to this many specs, each is shown with all its sections."""
@@ -19,13 +19,16 @@ ONCE = ("sensitivity", "factorial")
 """Sections that are rendered once, over all specs."""
 
 
-def render(
+def render_shared(reports: Sequence[ReportData]) -> list[Block]:
+    return [Heading("All specs"), *_table(reports), *_pooled(reports), *sensitivity(reports), *factorial(reports)]
+
+
+def render_each(
     reports: Sequence[ReportData], sections: Callable[[ReportData, Sequence[str]], list[Block]], names: Sequence[str]
 ) -> list[Block]:
-    """Render the shared part, then each spec. `sections(data, names)` renders one spec; `names` lists all sections."""
-    blocks: list[Block] = [Heading("All specs"), *_table(reports), *_pooled(reports)]
-    blocks += [*sensitivity(reports), *factorial(reports)]
+    """`sections(data, names)` renders one spec; `names` lists the sections to show."""
     wanted = [name for name in names if name not in ONCE and (len(reports) <= FEW or name in SHORT)]
+    blocks: list[Block] = []
     for data in reports:
         blocks += [Heading(called(data, reports)), *map(lowered, sections(data, wanted))]
     return blocks
@@ -65,7 +68,7 @@ def _pooled(reports: Sequence[ReportData]) -> list[Block]:
 
     panels = {data.label: Panels([_of(panel, {*shared, BASE}) for panel in data.panels], []) for data, _ in measured}
     comparison = pool(panels, baseline=baseline, margin=measured[0][0].spec.report.margin)
-    made = comparison_table(comparison)
+    made = tabulate_means(comparison)
     words = f"{made.note} Means over {len(measured)} specs, each with its own training runs."
     blocks: list[Block] = [Heading("Means over the specs", 3), replace(made, note=words, name="pooled")]
     return [*blocks, *(Paragraph(f"{note}.", "warning") for note in dict.fromkeys(comparison.notes))]

@@ -13,14 +13,14 @@ from evals.skills import EVERYDAY
 from refinery.records import Score
 from reports import numbers, sentences
 from reports.blocks import Block, Paragraph, clean, shorten
-from reports.data import VALIDATION, ReportData, is_primary, list_quotable
+from reports.data import VALIDATION, ReportData, benchmarks, is_primary, list_quotable
 from reports.formats import terminal
 from reports.gather.items import Example, pick_before_and_after
 from reports.gather.models import read_choice
 from reports.verdict_table import tabulate_verdict
 
 SHOWN = 160
-"""Characters of a prompt or an answer in a terminal."""
+"""Characters of a prompt or an answer."""
 TASK_ADVICE = {
     "not testable": "Try it on your task before you use it, or repair again with --rows that {tuned} can answer.",
     "worse": "Look at the wrong answers with `refinery view {file}`: the check may not suit them.",
@@ -50,19 +50,19 @@ class Closing:
     def example_lines(self) -> list[str]:
         lines, width = [], max(map(len, self.arms))
         for title, benchmark, item in self.examples:
-            lines.append(_one_line(f"{title}:"))
-            lines.append(f"> {_one_line(item.prompt, keep_end=True)}")
+            lines.append(fit_to_line(f"{title}:"))
+            lines.append(f"> {fit_to_line(item.prompt, keep_end=True)}")
             for arm, value, text in zip(self.arms, item.values, item.answers, strict=True):
                 mark = f" ({sentences.mark_answer(benchmark, value)})" if value in (0, 1) else ""
-                lines.append(f"  {arm:{width}}{mark} {_one_line(text)}")
+                lines.append(f"  {arm:{width}}{mark} {fit_to_line(text)}")
             lines.append("")
         return lines
 
     def table_blocks(self) -> list[Block]:
         """A terminal does not show a table's own note."""
         table = tabulate_verdict(self.verdict, self.control)
-        notes = [Paragraph(each, "note") for each in (table.note, *sentences.describe_caveats(self.verdict))]
-        return [replace(table, note=""), *notes]
+        notes = [table.note, *sentences.describe_caveats(self.verdict), *sentences.describe_settings(self.verdict)]
+        return [replace(table, note=""), *(Paragraph(note, "note") for note in notes)]
 
     def weights_lines(self) -> list[str]:
         return [f"The weights of {self.verdict.model} are in {clean(str(self.folder))}"] if self.folder else []
@@ -111,7 +111,7 @@ def _close(data: ReportData, comparison: Comparison, method: str, folder: Path |
     runs = {arm: data.arms[arm] for arm in arms}
     panels = list_quotable(data.panels, data.removing)
     examples = pick_before_and_after(data.store, panels, runs, _list_lost(control), _list_lost(verdict))
-    findings = [_describe_domain(data, verdict, control, arms), sentences.describe_skills(verdict)]
+    findings = [_describe_domain(data, verdict, control), sentences.describe_skills(verdict)]
     findings += filter(None, [sentences.describe_control(control)])
     return Closing(verdict, control, folder, findings, list(_advise(data, verdict)) if folder else [], examples)
 
@@ -128,31 +128,31 @@ def _list_lost(verdict: ModelVerdict | None) -> list[str]:
     return [each.name for each in sorted(shown, key=lambda s: (s.name != EVERYDAY, s.after - s.before))]
 
 
-def _describe_domain(data: ReportData, verdict: ModelVerdict, control: ModelVerdict | None, arms: list[str]) -> str:
+def _describe_domain(data: ReportData, verdict: ModelVerdict, control: ModelVerdict | None) -> str:
     if (task := verdict.task) is None:
         unchecked = f"{verdict.model} could not be checked on the domain, since no rows were given."
         return unchecked if verdict.tuned else sentences.describe_task(verdict)
     rows = "test rows"
     if verdict.tuned and any(name.startswith("heldout") for name in task.benchmarks):
         rows = "rows, which the fine-tuning may have seen,"
-    losses = _describe_losses(data, [arms[-1], *arms[:-1]]) if task.measure == "similarity" else ""
+    losses = "" if task.measure == "loss" else _describe_loss(data, verdict, control)
     return f"{sentences.describe_task(verdict, control, rows).removesuffix('.')}{losses}."
 
 
-def _describe_losses(data: ReportData, arms: list[str]) -> str:
-    """The comparison leaves out what is better when lower, so the held-out loss is read from the scores."""
-    shown = []
-    for arm in arms:
-        checkpoint = data.arms[arm][0]["fingerprint"]
-        own = [
-            data.scores.get((checkpoint, name), ())
-            for name in (data.spec.evaluate.domain if data.spec.evaluate else ())
-        ]
-        losses = [score for scores in own for score in scores if is_primary(score) and score.metric == "bits_per_byte"]
-        if not losses:
-            return ""
-        shown.append(numbers.fixed(losses[-1].value, 2))
-    return f"; its held-out loss is {shown[0]} bits per byte, against {' and '.join(shown[1:])}"
+def _describe_loss(data: ReportData, verdict: ModelVerdict, control: ModelVerdict | None) -> str:
+    """The held-out loss is told where the task's own figure says little: as a cosine, or without a gain."""
+    assert verdict.task is not None
+    if verdict.task.measure != "similarity" and verdict.task.outcome != "no gain shown":
+        return ""
+    in_bits = {name for name, setting in verdict.settings.items() if setting.metric == "bits_per_byte"}
+    of_domain = {name for name, kind in benchmarks(data.spec).items() if kind == "domain"}
+    losses = [loss for loss in verdict.beside if loss.benchmarks[0] in in_bits & of_domain]
+    if not losses:
+        return ""
+    loss, others = losses[-1], [losses[-1].before]
+    others += [each.after for each in (control.beside if control else ()) if each.benchmarks == loss.benchmarks]
+    against = " and ".join(numbers.fixed(score, 2) for score in others)
+    return f"; its held-out loss is {numbers.fixed(loss.after, 2)} bits per byte, against {against}"
 
 
 def _advise(data: ReportData, chosen: ModelVerdict) -> Iterator[str]:
@@ -200,7 +200,7 @@ def advise_on_task(verdict: ModelVerdict, ending: str | None) -> str:
     return TASK_ADVICE.get(outcome, "")
 
 
-def _one_line(text: str, *, keep_end: bool = False) -> str:
+def fit_to_line(text: str, *, keep_end: bool = False) -> str:
     """`keep_end`: a long prompt ends with its question."""
     line = " ".join(clean(text).split())
     if keep_end and len(line) > SHOWN:

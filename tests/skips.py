@@ -10,6 +10,7 @@ NO_DATA = "REFINERY_DATA is not set"
 ALLOWED = {
     NO_DATA: "there is no copy of the public data; with one, every missing file fails",
     "make test-zero runs it": "DeepSpeed is installed apart, and .ci/run calls that target too",
+    "make test-trackers runs it": "so are the run trackers",
     "needs vllm": "vLLM needs an environment of its own; the weekly workflow runs `make test-vllm`",
     "no right to mount": "a container may forbid it",
     "no sandbox can be made here": "a kernel may forbid user namespaces",

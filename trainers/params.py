@@ -155,7 +155,7 @@ class TrainParams(OpParams):
     """Optimiser steps between checkpoints: the most that an interruption can cost. Slow steps are also saved every 15
     minutes, unless saving would take over 5% of the time."""
     report_to: tuple[Literal["tensorboard", "wandb", "mlflow", "trackio"], ...] = ()
-    """Run trackers that get every step's metrics, in addition to the store. Default: none."""
+    """Run trackers that get every step's metrics, and then the benchmark scores and the report. Default: none."""
     probe_every: int | None = Field(None, ge=1)
     """Optimiser steps between probes of the divergence from the model before training. None turns probes off."""
     probe_prompts: StepName | None = None

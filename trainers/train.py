@@ -62,7 +62,7 @@ from trainers.steering.probe import probe_rate
 from trainers.steering.rate import round_rate, scale_rate
 from trainers.watch.alarms import Alarms
 from trainers.watch.energy import Meter
-from trainers.watch.trackers import tracked, tracking
+from trainers.watch.trackers import guard_callbacks, locate_run, tracked, tracking
 from trainers.weights.initial import initial_folder, starting_from_init
 from trainers.weights.lora import build_lora_config
 from trainers.weights.preflight import preflight
@@ -103,7 +103,8 @@ def train(
         processes.shared(lambda: claim(folder, configuration(job)))
         _patiently(lambda: _start(job, folder), say)
         started = time.time()
-        with quiet(), tracked(job.params.report_to, folder), _failing(job, folder):
+        trackers = job.params.report_to if processes.first() else ()
+        with quiet(), tracked(trackers, _locate_tracked(job, folder), say), _failing(job, folder):
             if derived:
                 made = processes.shared(lambda: _changed(job, folder, parts or initial_folder(job, folder)))
             else:
@@ -115,6 +116,10 @@ def train(
     shutil.rmtree(folder / STATE, ignore_errors=True)
     _patiently(lambda: _record(job, folder, manifest), say)
     return folder
+
+
+def _locate_tracked(job: TrainJob, folder: Path) -> Path:
+    return locate_run(job.out, job.name, job.seed, folder.name)
 
 
 def _hand_on(job: TrainJob, manifest: dict[str, Any], say: Say) -> None:
@@ -210,6 +215,7 @@ def _attempt(run: Run, folder: Path, progress: Progress | None, say: Say, show_d
         say(f"a rewriter is trained on one GPU; the {idle} others are idle")
     steering = Steering(run, say, show_drift) if job.params.is_steered else None
     trainer, watch, resumed = _trainer(run, folder, progress, steering)
+    guard_callbacks(trainer, job.params.report_to, say)
     try:
         trainer.train(resume_from_checkpoint=str(resumed) if resumed else None)
     except Diverged as error:
@@ -408,7 +414,7 @@ def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str
         "save_steps": params.save_every,
         "save_total_limit": 2,  # the newest may be incomplete
         "logging_steps": 1,
-        **tracking(job.params.report_to, f"{job.name}-seed{job.seed}-{folder.name[:8]}"),
+        **tracking(job.params.report_to, _locate_tracked(job, folder)),
         "disable_tqdm": True,
         "dataloader_num_workers": 0,
         "dataloader_pin_memory": device.type == "cuda",

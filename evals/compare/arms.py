@@ -9,6 +9,7 @@ from evals.compare import estimates
 from evals.compare.items import Panel, align_items
 from evals.compare.results import Estimate
 from evals.compare.task_verdict import select_task
+from evals.compare.verdict import select_skills
 
 Side = Literal["task", "general"]
 LEVEL = 0.05
@@ -31,11 +32,13 @@ def compare_arms(panels: Sequence[Panel], pairs: Sequence[tuple[str, str]]) -> l
         "task": select_task([panel for panel in panels if panel.kind == "domain"]),
         "general": [panel for panel in panels if panel.kind == "general"],
     }
-    differences = [
-        ArmDifference(*pair, side, estimates.mean(align_items(own, pair), pair, estimates.difference, 0))
-        for pair in pairs
-        for side, own in sides.items()
-        if own and all(name in panel.values for panel in own for name in pair)
-    ]
+    differences = []
+    for pair in pairs:
+        for side, own in sides.items():
+            if not own or not all(name in panel.values for panel in own for name in pair):
+                continue
+            averaged = select_skills(own, pair[0]) if side == "general" else own
+            change = estimates.mean(align_items(averaged, pair), pair, estimates.difference, 0)
+            differences.append(ArmDifference(*pair, side, change))
     adjusted = stats.holm([each.change.p if each.change.p >= 0 else 1.0 for each in differences])  # not NaN
     return [replace(each, is_shown=p <= LEVEL) for each, p in zip(differences, adjusted, strict=True)]

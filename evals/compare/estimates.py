@@ -8,7 +8,7 @@ from dataclasses import replace
 import numpy as np
 
 from evals import stats
-from evals.compare.items import Panel, align_items
+from evals.compare.items import Panel
 from evals.compare.results import Estimate
 from evals.stats import Block
 
@@ -148,17 +148,6 @@ def mean_of_ratios(panels: Sequence[Panel], name: str, baseline: str, seed: int,
     if len(panels) == 1:
         return replace(each[0], value=each[0].value - 1, low=each[0].low - 1, high=each[0].high - 1)
     return replace(mean(panels, [name, baseline], pull, seed), p=math.nan, is_cosine=False)
-
-
-def vs_best(panels: Sequence[Panel], name: str, best: str, margin: float, seed: int) -> Estimate:
-    """`name` minus `best`; p is the one-sided p value for being worse by the margin or more."""
-    panels = align_items(panels, [name, best])
-    if name == best:
-        return Estimate(0.0, 0.0, 0.0, count_items(panels), runs(panels, [name]), "this is the best", 0.0)
-    found = stats.crossed(blocks(panels, [name, best], difference), seed=seed)
-    p = stats.noninferiority(found, margin)
-    sample = count_items(panels), runs(panels, [name, best])
-    return Estimate(found.value, found.low, found.high, *sample, "", p, is_cosine=are_cosines(panels))
 
 
 def level(panels: Sequence[Panel], name: str) -> float:

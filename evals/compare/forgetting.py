@@ -21,7 +21,7 @@ from evals.compare.differences import Differences
 from evals.compare.items import BASE, Panel, Panels, align_items, apart, of_refusals
 from evals.compare.results import Comparison, Effect, MethodResult
 from evals.compare.task_verdict import select_task
-from evals.compare.verdict import judge_model
+from evals.compare.verdict import judge_model, select_skills
 from refinery.records import Score
 
 
@@ -50,11 +50,11 @@ def compare_panels(
 ) -> Comparison:
     """Compare every method with the base and the `baseline`. Means weight benchmarks equally, and likewise the panels
     of one benchmark. `repairs` maps a method to the tuned model that it repairs."""
-    names = list(dict.fromkeys(name for panel in loaded.found for name in panel.values if name != BASE))
+    every = [*loaded.found, *loaded.beside]
+    names = list(dict.fromkeys(name for panel in every for name in panel.values if name != BASE))
     kinds = {kind: [panel for panel in loaded.found if panel.kind == kind] for kind in ("domain", "general")}
     kinds["domain"], differences = select_task(kinds["domain"]), Differences(seed)
     whole = {kind: [n for n in names if all(n in p.values for p in found)] for kind, found in kinds.items() if found}
-    best = max(whole.get("domain", []), key=lambda name: paired.level(kinds["domain"], name), default="")
     results = {}
     for name in names:
         effects: dict[str, dict[str, Effect]] = {"domain": {}, "general": {}}
@@ -63,26 +63,20 @@ def compare_panels(
                 same = [p for p in loaded.found if (p.kind, p.benchmark) == (panel.kind, panel.benchmark)]
                 same = [p for p in same if name in p.values]
                 effects[panel.kind][panel.benchmark] = _effect(same, name, baseline, margin, differences)
-        means = {
-            kind: _effect(kinds[kind], name, baseline, margin, differences) for kind in whole if name in whole[kind]
-        }
-        vs_best = paired.vs_best(kinds["domain"], name, best, margin, seed) if "domain" in means else None
+        task = kinds["domain"] if name in whole.get("domain", ()) else []
+        general = kinds["general"] if name in whole.get("general", ()) else []
+        skills = select_skills(general, name)
         results[name] = MethodResult(
             name=name,
-            n_seeds=paired.runs([panel for panel in loaded.found if name in panel.values], [name]),
+            n_seeds=paired.runs([panel for panel in every if name in panel.values], [name]),
             domain=effects["domain"],
             general=effects["general"],
-            domain_mean=means.get("domain"),
-            general_mean=means.get("general"),
-            vs_best_domain=vs_best,
-            matches_best_domain=vs_best is not None and vs_best.low > -margin,
-            vs_best_general=None,
-            general_centred=_centred(kinds["general"], name, baseline, margin, differences)
-            if "general" in means
-            else None,
+            domain_mean=_effect(task, name, baseline, margin, differences) if task else None,
+            general_mean=_effect(skills, name, baseline, margin, differences) if skills else None,
+            general_centred=_centred(skills, name, baseline, margin, differences),
             general_apart={
-                how: _effect(panels, name, baseline, margin, differences)
-                for how, panels in (apart(kinds["general"]) if "general" in means else {}).items()
+                how: _effect(select_skills(panels, name), name, baseline, margin, differences)
+                for how, panels in apart(general).items()
             },
             refusals={
                 side: paired.mean(panels, [name, BASE], paired.difference, seed)
@@ -92,17 +86,11 @@ def compare_panels(
                 loaded, name, tuned=(repairs or {}).get(name, ""), margin=margin, differences=differences
             ),
         )
-    matching = {n: r.general_mean.vs_base.value for n, r in results.items() if r.matches_best_domain and r.general_mean}
-    least = max(matching, key=matching.__getitem__, default="")
-    for name in matching:
-        vs_least = paired.vs_best(kinds["general"], name, least, margin, seed)
-        results[name] = replace(results[name], vs_best_general=vs_least)
     notes = [f"{n}: no {kind} mean, as it lacks a benchmark" for kind in whole for n in names if n not in whole[kind]]
     unsure = {panel.benchmark: paired.unsure(panel.clusters) for panel in loaded.found}
     notes += [f"{of}: neither it nor a mean with it has an interval, as {why}" for of, why in unsure.items() if why]
     notes += filter(None, (paired.pairing(loaded.found, name, baseline) for name in names if name != baseline))
-    written = tuple(dict.fromkeys(panel.benchmark for panel in kinds["general"] if panel.written))
-    return Comparison(baseline, best, least, margin, _with_holm(results), [*loaded.notes, *notes], written)
+    return Comparison(baseline, margin, _with_holm(results), [*loaded.notes, *notes])
 
 
 def _effect(panels: Sequence[Panel], name: str, baseline: str, margin: float, differences: Differences) -> Effect:

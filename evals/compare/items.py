@@ -9,6 +9,7 @@ import hashlib
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
+from statistics import fmean
 from typing import NamedTuple
 
 import numpy as np
@@ -137,6 +138,8 @@ class Panel:
     """Of a general benchmark, for each arm and run: the items that are marked cut, UNFINISHED and WORDY."""
     unfinished: Mapping[str, Score] = field(default_factory=dict)
     """Of a domain benchmark of worked answers: the score UNFINISHED of each arm's first run, if it is known."""
+    cut_shares: Mapping[str, float] = field(default_factory=dict)
+    """For each arm, the share of its answers that the token limit ended, if it is known."""
 
     def count_shared(self, arms: Iterable[str]) -> int:
         """Count the items that all of these arms were asked; an arm without scores is ignored."""
@@ -198,22 +201,20 @@ class Panels:
     """The benchmarks that were to be compared, each with its kind."""
     untestable: Mapping[str, float] = field(default_factory=dict)
     """The skills of the suite that the base alone was asked, each with its score; they are not among `kinds`."""
-    falling: Sequence[Panel] = ()
+    beside: Sequence[Panel] = ()
     """Those that `rising` took out of `found`."""
     cut_at: Mapping[str, int] = field(default_factory=dict)
     """The token limit of each untestable skill on which it has ended most of the base's answers."""
 
     def rising(self) -> Panels:
-        """Drop the benchmarks where lower is better, since their ratios do not show what was lost."""
-        kept, notes = [], list(self.notes)
+        """Set aside what belongs to no mean: benchmarks where lower is better, and those of neither kind."""
+        found, beside = [], []
         for panel in self.found:
-            if panel.like is None or panel.like.higher_is_better:
-                kept.append(panel)
+            if panel.higher_is_better and panel.kind in ("domain", "general"):
+                found.append(panel)
             else:
-                notes.append(f"{panel.benchmark} left out: lower {panel.like.metric} is better, so a ratio misleads")
-        return replace(
-            self, found=kept, notes=notes, falling=[each for each in self.found if not each.higher_is_better]
-        )
+                beside.append(panel)
+        return replace(self, found=found, beside=beside)
 
 
 def align_items(panels: Sequence[Panel], arms: Sequence[str]) -> list[Panel]:
@@ -396,6 +397,9 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
     spoken = [arm for arm in arms if arm.name in values and benchmark == EVERYDAY]
     is_limited = kind == "general" and like.settings.get("max_tokens")
     limited = [arm for arm in arms if arm.name in values and is_limited]
+    compared = [arm for arm in arms if arm.name in values]
+    unfinished = _read_answer_scores(compared, measured, UNFINISHED) if kind == "domain" else {}
+    cuts = _read_answer_scores(compared, measured, "cut")
     return Panel(
         benchmark,
         kind,
@@ -411,7 +415,8 @@ def _panel(benchmark: str, kind: str, arms: Sequence[Arm], scores: Scores, accep
         wrong_answers={arm.name: _wrong_answers(arm.runs[0], measured[arm.runs[0]]) for arm in spoken},
         prefixes=prefixes,
         cut_items={arm.name: [read_cut_items(run, measured[run]) for run in arm.runs] for arm in limited},
-        unfinished=_read_unfinished([arm for arm in arms if arm.name in values], measured) if kind == "domain" else {},
+        unfinished={name: scores[0] for name, scores in unfinished.items()},
+        cut_shares={name: fmean(score.value for score in scores) for name, scores in cuts.items()},
     )
 
 
@@ -436,16 +441,20 @@ def read_cut_items(run: Run, score: Score) -> dict[str, set[str]]:
     return marks
 
 
-def _read_unfinished(arms: Sequence[Arm], measured: Mapping[Run, Score]) -> dict[str, Score]:
-    first = {arm.name: (arm.runs[0].store, measured[arm.runs[0]]) for arm in arms}
-    shares = {
-        (store, share.checkpoint, share.fingerprint): share
-        for store, benchmark in {(store, score.benchmark) for store, score in first.values()}
-        for share in store.scores(benchmark=f"{ANSWERS}/{benchmark}")
-        if share.metric == UNFINISHED
+def _read_answer_scores(arms: Sequence[Arm], measured: Mapping[Run, Score], metric: str) -> dict[str, list[Score]]:
+    """Return a measure of the answers' form for each run, of the arms whose runs all have it."""
+    stored = {
+        (store, score.checkpoint, score.fingerprint): score
+        for store, benchmark in {(run.store, score.benchmark) for run, score in measured.items()}
+        for score in store.scores(benchmark=f"{ANSWERS}/{benchmark}")
+        if score.metric == metric
     }
-    keys = {name: (store, score.checkpoint, score.fingerprint) for name, (store, score) in first.items()}
-    return {name: shares[key] for name, key in keys.items() if key in shares}
+    by_arm = {}
+    for arm in arms:
+        keys = [(run.store, run.checkpoint, measured[run].fingerprint) for run in arm.runs]
+        if all(key in stored for key in keys):
+            by_arm[arm.name] = [stored[key] for key in keys]
+    return by_arm
 
 
 def _unmoved(benchmark: str, arms: Sequence[Arm], own: Mapping[Run, Sequence[Score]]) -> Arm | None:

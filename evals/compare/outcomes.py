@@ -33,7 +33,7 @@ class SkillResult:
     high: float = math.nan
     """The 95% interval of `after` minus `before`."""
     cut_at: int = 0
-    """Of a skill that is not testable: its token limit, if that has ended most of the base's answers."""
+    """Of a skill that is not testable: its token limit, if that has ended most of the reference's answers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,8 +95,25 @@ class DoubtfulGain:
 
 
 @dataclass(frozen=True, slots=True)
+class Setting:
+    """How a benchmark was asked, as far as that can make its score differ from a published one."""
+
+    metric: str
+    is_limited: bool
+    """Only its first items were asked."""
+    shots: int | None
+    max_tokens: int | None
+    """None if choices were ranked."""
+    prompts_cut: int
+    """Prompts that were truncated to fit the model's context."""
+    cut_before: float = math.nan
+    cut_after: float = math.nan
+    """The shares of the reference's and of the model's answers that `max_tokens` ended."""
+
+
+@dataclass(frozen=True, slots=True)
 class ModelVerdict:
-    """What a model learnt and what it forgot. Every sentence, exit condition and card on that words this record."""
+    """What a model learnt and what it forgot. The terminal, the report, the card and `compare` word this record."""
 
     model: str
     reference: str
@@ -119,6 +136,10 @@ class ModelVerdict:
     doubtful_gains: tuple[DoubtfulGain, ...] = ()
     doubtful_loss: DoubtfulGain | None = None
     """The same for the reference's lead on the task, by this model's answers that were cut off."""
+    beside: tuple[TaskResult, ...] = ()
+    """The benchmarks that belong to no mean, each alone: losses, and those of `evaluate.other`."""
+    settings: Mapping[str, Setting] = field(default_factory=dict)
+    """By benchmark. The suite's skills have none, since nobody has published their scores."""
 
     def skills_that_are(self, outcome: SkillOutcome) -> list[SkillResult]:
         return [skill for skill in self.skills if skill.outcome == outcome]

@@ -20,13 +20,14 @@ from evals.compare.metrics import PERPLEXITIES, choose_metrics, find_unit, list_
 from evals.compare.outcomes import ModelVerdict
 from evals.compare.task_verdict import select_task
 from evals.compare.unpaired import UnpairedDifference, compare_unpaired
-from evals.compare.verdict import judge_model
+from evals.compare.verdict import judge_model, select_skills
+from evals.skills import is_near_floor
 from evals.stats import Changes, Mean
 from refinery.errors import UserError
 from refinery.records import Score
 
 MEANS = {"domain": "domain_mean", "general": "general_mean"}
-"""Name of the mean for each kind of benchmark; benchmarks are weighted equally."""
+"""Name of the mean for each kind of benchmark; benchmarks are weighted equally. They are the verdict's means."""
 APART = {"ranked": "general_ranked", "written": "general_written"}
 """Names of the general means over ranked (multiple-choice) and over generated benchmarks."""
 
@@ -192,13 +193,19 @@ class _Pair:
                 notes.append(f"no {called}: not compared on {', '.join(missing)}")
             elif panels.keys() >= {*wanted}:
                 own = [panels[name] for name in wanted]
-                parts = {called: select_task(own) if kind == "domain" else own}
-                parts |= {APART[how]: some for how, some in apart(own).items() if kind == "general"}
+                if kind == "domain":
+                    parts = {called: select_task(own)}
+                else:
+                    parts = {called: own} | {APART[how]: some for how, some in apart(own).items()}
+                    parts = {name: select_skills(some, *self.names) for name, some in parts.items()}
                 means |= {name: _mean(name, some, self.names, self.differences) for name, some in parts.items()}
             elif scaled := [name for name in wanted if lines[name].unit != "pp"]:
                 notes.append(f"no {called}: {scaled[0]} is no share")
             else:
-                mean = average_differences([_read_difference(lines[name]) for name in wanted])
+                chances = {name: panel.chance for name, panel in panels.items()}
+                testable = [name for name in wanted if not is_near_floor(lines[name].first, chances.get(name))]
+                averaged = testable if testable and kind == "general" else wanted
+                mean = average_differences([_read_difference(lines[name]) for name in averaged])
                 means[called] = replace(_record_line(called, mean, len(self.second.runs)), paired=False)
         return means
 

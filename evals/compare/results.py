@@ -68,13 +68,7 @@ class MethodResult:
     general: dict[str, Effect]
     domain_mean: Effect | None
     general_mean: Effect | None
-    vs_best_domain: Estimate | None
-    """Domain mean minus the best method's; `p` is one-sided, for being worse by the margin or more. The best was picked
-    on the same items and so looks slightly too good, which makes this conservative."""
-    matches_best_domain: bool
-    """The interval of `vs_best_domain` lies above -margin."""
-    vs_best_general: Estimate | None
-    """If `matches_best_domain`: general mean minus that of the method `best_general`, which itself gets no test."""
+    """Over the skills of the verdict's mean (`select_skills` in evals/compare/verdict.py)."""
     general_centred: Effect | None = None
     """The general mean with every benchmark centred on chance (0 guessing, 1 perfect), so that two-way choices are not
     underweighted. None if a benchmark's chance is not known or all are 0."""
@@ -90,17 +84,16 @@ class MethodResult:
 @dataclass(frozen=True, slots=True)
 class Comparison:
     baseline: str
-    best_domain: str
-    """The method with the highest domain mean; "" where there is none."""
-    best_general: str
-    """Of the methods that match it, the one with the highest general mean."""
     margin: float
     methods: dict[str, MethodResult]
     notes: list[str] = field(default_factory=list)
     """What was left out, and why."""
-    written: tuple[str, ...] = ()
-    """The general benchmarks with generated answers; the others rank choices by likelihood."""
+
+    @property
+    def ordered(self) -> list[MethodResult]:
+        """The baseline first."""
+        return sorted(self.methods.values(), key=lambda method: method.name != self.baseline)
 
     @property
     def verdicts(self) -> dict[str, ModelVerdict]:
-        return {name: method.verdict for name, method in self.methods.items() if method.verdict}
+        return {method.name: method.verdict for method in self.ordered if method.verdict}

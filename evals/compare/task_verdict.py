@@ -61,6 +61,14 @@ class TaskJudge:
         rules: dict[TaskOutcome, bool] = {"improved": rise.change.high < 0, "worse": rise.change.low > 0}
         return replace(_record_task(_find_first(rules, "no gain shown"), panels, rise), measure="loss")
 
+    def judge_beside(self, panels: Sequence[Panel]) -> TaskResult:
+        """For one benchmark that belongs to no mean."""
+        if not panels[0].higher_is_better:
+            return self.judge_loss(panels)
+        gain = self._measure(panels, self.reference)
+        rules: dict[TaskOutcome, bool] = {"improved": gain.change.low > 0, "worse": gain.change.high < 0}
+        return _record_task(_find_first(rules, "no gain shown"), panels, gain)
+
     def _measure(self, panels: Sequence[Panel], against: str) -> Difference:
         return self.differences.measure(panels, self.model, against)
 

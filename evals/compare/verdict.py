@@ -1,17 +1,22 @@
 """Did a model learn the task, and did it forget? `judge_model` is the one place to ask. The rules are in
 skill_verdict.py and task_verdict.py."""
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from evals.compare import estimates
 from evals.compare.cut_off import find_cut_off, find_doubtful_gain, pass_cut_answers
 from evals.compare.differences import Difference, Differences, average_differences
 from evals.compare.items import BASE, Panel, Panels, align_items, group_by_benchmark, of_refusals
-from evals.compare.outcomes import CutOff, ModelVerdict, SkillResult, TaskResult
+from evals.compare.outcomes import CutOff, ModelVerdict, Setting, SkillResult, TaskResult
 from evals.compare.skill_verdict import judge_mean, judge_skills
 from evals.compare.spill_over import find_spill_over
 from evals.compare.task_verdict import TaskJudge, select_task
-from evals.skills import EVERYDAY, is_near_floor
+from evals.skills import EVERYDAY, SKILLS, is_near_floor
+
+MOST = 0.5
+"""A benchmark on which more of the answers were cut off measures the token limit, and not the model."""
 
 
 def judge_model(
@@ -49,18 +54,22 @@ def judge_model(
         if overall.outcome == "lost" and judge_mean(best_mean, best_testable, best_skills, margin).outcome != "lost":
             overall = replace(overall, outcome="undecided")
             in_doubt |= {skill.name for skill in skills if skill.shows_drop}
-    compared = {*group_by_benchmark(general), *unpaired}
+    beside = [panel for panel in loaded.beside if {model, reference} <= panel.values.keys()]
+    settings = _list_settings([*domain, *general, *beside], model, reference)
+    skills = [_blame_limit(skill, settings) for skill in skills]
+    compared = {*group_by_benchmark([*general, *beside]), *unpaired}
     not_compared = tuple(name for name, kind in loaded.kinds.items() if kind == "general" and name not in compared)
     if overall and overall.outcome == "kept" and not_compared:
         overall = replace(overall, outcome="undecided")
     tuned = tuned if all(tuned in panel.values for panel in domain) else ""
     everyday = align_items([panel for panel in general if panel.benchmark == EVERYDAY], [model, reference])
     gains = () if tuned else group_by_benchmark(domain).values()  # a repair is judged against the tuned model
+    judge = TaskJudge(differences, model, reference, tuned, margin)
     return ModelVerdict(
         model=model,
         reference=reference,
         margin=margin,
-        task=_judge_task(loaded, domain, TaskJudge(differences, model, reference, tuned, margin)),
+        task=_judge_task(loaded, domain, judge),
         skills=tuple(skills),
         general=overall,
         tuned=tuned,
@@ -70,6 +79,8 @@ def judge_model(
         cut_off=_list_cut_off(general, in_doubt, _name_lost(skills), model, reference),
         doubtful_gains=tuple(filter(None, (find_doubtful_gain(each, model, reference, differences) for each in gains))),
         doubtful_loss=find_doubtful_gain(select_task(domain), reference, model, differences),
+        beside=tuple(map(judge.judge_beside, group_by_benchmark(beside).values())),
+        settings=settings,
     )
 
 
@@ -87,24 +98,63 @@ def group_skills(panels: Sequence[Panel]) -> dict[str, list[Panel]]:
     return group_by_benchmark(split)
 
 
+def select_skills(general: Sequence[Panel], model: str, reference: str = BASE) -> list[Panel]:
+    """Return the panels of the general mean. A skill that `reference` lacks cannot be lost and would dilute the mean,
+    so it counts only where there is no other."""
+    testable = [own for own in group_skills(general).values() if _is_testable(own, model, reference)]
+    return [panel for own in testable for panel in own] or list(general)
+
+
+def _is_testable(skill: Sequence[Panel], model: str, reference: str) -> bool:
+    before = estimates.level(align_items(skill, [model, reference]), reference)
+    return not is_near_floor(before, skill[0].chance)
+
+
 def measure_skills(
     panels: Sequence[Panel], model: str, reference: str, differences: Differences, unpaired: Mapping[str, Difference]
 ) -> tuple[dict[str, Difference], dict[str, Difference], Difference | None]:
     """Return the differences of all skills, of the testable ones, and of their mean if there are any."""
     groups = group_skills(panels)
     measured = {name: differences.measure(own, model, reference) for name, own in groups.items()} | dict(unpaired)
-    chances = {name: own[0].chance for name, own in groups.items()}
-    testable = {name: each for name, each in measured.items() if not is_near_floor(each.before, chances.get(name))}
+    testable = {name: measured[name] for name, own in groups.items() if _is_testable(own, model, reference)}
+    testable |= {name: each for name, each in unpaired.items() if not is_near_floor(each.before)}
+    if not testable:
+        return measured, testable, None
     if testable.keys() & unpaired.keys():
         return measured, testable, average_differences(list(testable.values()))
-    pooled = [panel for name in testable for panel in groups[name]]
-    return measured, testable, differences.measure(pooled, model, reference) if pooled else None
+    return measured, testable, differences.measure(select_skills(panels, model, reference), model, reference)
+
+
+def _list_settings(panels: Sequence[Panel], model: str, reference: str) -> dict[str, Setting]:
+    settings = {}
+    for panel in panels:
+        if panel.like is None or panel.benchmark in SKILLS:
+            continue
+        # an import has a word where its tool did not record the number
+        known = {key: value for key, value in panel.like.settings.items() if isinstance(value, int)}
+        settings[panel.benchmark] = Setting(
+            metric=panel.like.metric,
+            is_limited=known.get("limit", math.inf) <= panel.like.n,
+            shots=known.get("shots"),
+            max_tokens=known.get("max_tokens"),
+            prompts_cut=known.get("prompts_cut", 0),
+            cut_before=panel.cut_shares.get(reference, math.nan),
+            cut_after=panel.cut_shares.get(model, math.nan),
+        )
+    return settings
+
+
+def _blame_limit(skill: SkillResult, settings: Mapping[str, Setting]) -> SkillResult:
+    setting = settings.get(skill.name)
+    if skill.outcome == "not testable" and setting and setting.max_tokens and setting.cut_before > MOST:
+        return replace(skill, cut_at=setting.max_tokens)
+    return skill
 
 
 def _judge_task(loaded: Panels, domain: Sequence[Panel], judge: TaskJudge) -> TaskResult | None:
     if domain:
         return judge.judge_answers(domain)
-    falling = [each for each in (*loaded.found, *loaded.falling) if each.kind == "domain" and not each.higher_is_better]
+    falling = [each for each in (*loaded.found, *loaded.beside) if each.kind == "domain" and not each.higher_is_better]
     losses = [panel for panel in falling if {judge.model, judge.reference} <= panel.values.keys()]
     return judge.judge_loss(losses) if losses else None
 

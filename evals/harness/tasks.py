@@ -72,10 +72,19 @@ def _load(source: str, named: bool) -> dict[str, Any]:
         known = [*catalog.benchmarks(), *_index().all_tasks]
         raise UserError(f"there is no benchmark {source}{did_you_mean(source, known)}") from None
     except (OSError, ImportError) as error:
-        raise UserError(f"benchmark {source}: {str(error).strip().splitlines()[0]}") from error
+        raise _explain_failure(source, error) from error
     for task in tasks.values():
         _prepare(task)
     return tasks
+
+
+def _explain_failure(task: str, error: OSError | ImportError) -> UserError:
+    cause = str(error).strip().splitlines()[0]
+    if isinstance(error, ImportError):
+        return UserError(f"benchmark {task}: {cause}")
+    cause = cause.partition(": LocalEntryNotFoundError")[0].removesuffix(".")  # the rest is about the cache
+    cure = "reach the hub, or name the folder of a local copy as `evaluate.data` (`--data` for `refinery eval`)"
+    return UserError(f"benchmark {task}: {cause}; {cure}")
 
 
 def _prepare(task: Any) -> None:
@@ -195,7 +204,7 @@ def _configured(config: dict[str, Any]) -> Any:
             config["metric_list"] = sorted(config["metric_list"], key=lambda each: each["metric"] != primary)
             task = ChatTask(config=config)
     except (OSError, ImportError) as error:
-        raise UserError(f"benchmark {config['task']}: {str(error).strip().splitlines()[0]}") from error
+        raise _explain_failure(config["task"], error) from error
     task.chat, task.primary, task.parses, task.reasoning = chat, primary, parses, reasoning
     task.is_decided = is_decided
     _prepare(task)

@@ -68,6 +68,13 @@ def evaluate(
     backend: Annotated[
         str, typer.Option("--backend", help="transformers, in this process; vllm serves one after the other.")
     ] = "transformers",
+    report_to: Annotated[
+        list[str],
+        typer.Option(
+            "--report-to",
+            help="Send scores and report to wandb, mlflow, tensorboard or trackio. Repeatable.",
+        ),
+    ] = [],  # noqa: B006
     out: Annotated[
         Path | None, typer.Option("--out", help="Folder for spec, store and report. Default: runs/NAMES.")
     ] = None,
@@ -93,13 +100,15 @@ def evaluate(
 ) -> None:
     checkpoints = named(weights)
     if served:
-        _refuse_beside_served(weights, backend, [*fail_if, *fail_unless])
+        _refuse_beside_served(weights, backend, [*fail_if, *fail_unless], report_to)
     elif served_model or not base:
         raise UserError("--served-model needs --served URL" if served_model else "name the base model with --base")
     keys = {"data": data and str(data), "limit": limit, "batch_size": batch_size, "backend": backend}
     spec, path, set_ = outline_evaluation(checkpoints, base, domain, general, keys, out, set_, is_served=bool(served))
     if served:
         return _evaluate_served(spec, served, served_model, path, set_)
+    if report_to:
+        spec["report"] = {"report_to": report_to}
     loaded = spec_of(format_spec(spec), path, set_)
     gates = gates_after(loaded, fail_if, fail_unless)
     write(overridden(format_spec(spec), set_), path, force)
@@ -109,7 +118,9 @@ def evaluate(
     gates()
 
 
-def _refuse_beside_served(weights: Sequence[str], backend: str, gates: Sequence[str]) -> None:
+def _refuse_beside_served(weights: Sequence[str], backend: str, gates: Sequence[str], trackers: Sequence[str]) -> None:
+    if trackers:
+        raise UserError("--served writes no report; leave out --report-to")
     if len(weights) > 1:
         raise UserError("--served compares one model with its server; name one WEIGHTS")
     if backend != "transformers":

@@ -381,12 +381,12 @@ def doctor(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  #
         findings = [Finding("fail", "spec", f"{each.place}: {each.message}") for each in error.problems]
     else:
         findings = list(checkup(loaded, spec))
-        if (loaded.train or loaded.rewriters or loaded.evaluate) and not any(each.level == "fail" for each in findings):
-            from trainers.memory.check import check_memory
-            from trainers.memory.host import check_host
+        is_blocked = any(each.level == "fail" and each.what in ("libraries", "device", "store") for each in findings)
+        if (loaded.train or loaded.rewriters or loaded.evaluate) and not is_blocked:
+            from refinery.plan.later_stages import check_later_stages
 
             with looked_at(loaded.store_path) as store:
-                findings += [*check_memory(loaded, store), *check_host(loaded, store)]
+                findings += check_later_stages(loaded, store)
     counts = Counter(finding.level for finding in findings)
     if json:
         print_json({"ok": not counts["fail"], "findings": findings})

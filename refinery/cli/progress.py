@@ -214,24 +214,22 @@ def _show_closing(out: Console, closing: Closing) -> None:
 def _show_comparison(out: Console, data: ReportData, *, briefly: bool) -> None:
     """`briefly`: a verdict follows with its own table. Weights from elsewhere keep their line of means, which scripts
     read, and which alone shows the candidate of a repair that was not chosen."""
+    from reports.blocks import Paragraph
     from reports.formats import terminal
-    from reports.sections.summary import few, in_a_sentence, nothing_to_lose
+    from reports.sections.summary import list_notes, tabulate_means
+    from reports.sentences import describe_models
 
-    notes = [*data.notes, *nothing_to_lose(data)]
+    notes = list_notes(data)
     if data.comparison is not None:
         if not briefly or data.spec.checkpoints:
-            out.print(terminal.terminal_table(data.comparison))
+            means = tabulate_means(data.comparison)
+            terminal.draw(out, [means, Paragraph(means.note, "note")])
         if not briefly:
-            if beside := terminal.apart(data.comparison):
-                out.print()
-                terminal.draw(out, beside)
-                out.print()
-            for said in filter(None, map(in_a_sentence, data.comparison.methods.values())):
+            for said in describe_models(data.comparison.verdicts.values()):
                 _print_prose(out, said, "bold")
-        notes += [*few(data.comparison), *data.comparison.notes]
     elif data.base and data.spec.evaluate and not data.spec.compared:
         notes.append(f"only the base was scored: `{data.spec.command('status')}` shows its scores")
-    for note in dict.fromkeys(notes):
+    for note in notes:
         _print_prose(out, f"note: {note}", "yellow")
 
 

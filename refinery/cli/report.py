@@ -18,7 +18,7 @@ from refinery.pipeline.stored_spec import spec_of
 from refinery.spec.spec import Spec
 from reports.formats import markdown
 from reports.papers.tables import tables as paper_tables
-from reports.report import refuse_foreign_files, write_blocks
+from reports.report import Document, refuse_foreign_files, write_document
 
 
 def report(
@@ -27,6 +27,7 @@ def report(
     format_: Annotated[
         list[str], typer.Option("--format", help="html, markdown, latex, csv or json. Default: all. Repeatable.")
     ] = [],  # noqa: B006
+    long: Annotated[bool, typer.Option("--long", help="Put every section into the Markdown, not one page.")] = False,
     paper: Annotated[
         str, typer.Option("--paper", help="Only a paper's tables with these runs in them: raft or sdft.")
     ] = "",
@@ -39,7 +40,7 @@ def report(
     if paper:
         made = _paper(paper, loaded, out, format_, measuring)
     else:
-        made = write_report(loaded, out, format_, measuring=measuring)
+        made = write_report(loaded, out, format_, long=long, measuring=measuring)
     for line in made.missing:
         echo(f"left out: {line}", err=True)
     echo(made, nl=bool(made.files))
@@ -54,7 +55,7 @@ def _paper(paper: str, specs: list[Spec], out: Path | None, formats: list[str], 
     blocks, title = paper_tables(paper, found), f"The tables of {paper.upper()} with our runs"
     if out is None:
         echo(markdown.render(title, [], blocks), nl=False)
-    files = write_blocks(title, [], blocks, [], out, kinds) if out else {}
+    files = write_document(Document(title, [], blocks), out, kinds) if out else {}
     return Report(list(files.items()), found, missing)
 
 

@@ -4,24 +4,16 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from pathlib import Path
 from typing import Any
 
 from refinery.cli.printing import add, console, number, print_json, table
 from refinery.cli.progress import spinner
-from refinery.data.sources import read_source
 from refinery.errors import UserError
-from refinery.graph.steps import is_complete
-from refinery.models import identity
-from refinery.models.files.gguf import is_gguf
 from refinery.models.files.reference import ModelRef
 from refinery.models.local.devices import Machine, format_bytes, using_device
-from refinery.models.settings import ModelSpec
-from refinery.models.weights import resolve, weight_files
 from refinery.pipeline.context import NotRefined, RunContext
+from refinery.pipeline.jobs import Cell, Cells, Jobs
 from refinery.pipeline.progress import Progress, tokens
-from refinery.pipeline.train import Cell, Cells, Jobs
-from refinery.records import Example
 from refinery.spec import catalog
 from refinery.spec.spec import Point, Spec
 from refinery.store.store import Store, looked_at
@@ -68,29 +60,6 @@ class Gated:
     fingerprint: str
     measured: bool
     says: str
-
-
-class Looking(RunContext):
-    """A run context that reads sources missing from the store without storing them."""
-
-    def examples(self, spec: Spec, name: str, split: str | None = None) -> list[Example]:
-        if name in spec.graph or is_complete(self.store, self.steps(spec)[name]):
-            return super().examples(spec, name, split)
-        return [each.example for each in read_source(spec.all_sources[name]) if each.example is not None]
-
-
-class ShapeJobs(Jobs):
-    """Fetches no weights: a configuration and a tokenizer are enough to plan with."""
-
-    def weights(self, model: str, revision: str | None) -> str:
-        place = Path(resolve(model)) if not is_gguf(model) else None
-        if place is None or not place.is_dir():
-            return identity(ModelSpec(model=model, revision=revision), fetch=place is None)
-        return super().weights(model, revision) if weight_files(place) else f"shapes:{place}"
-
-
-class Shapes(ShapeJobs, Cells):
-    """The same for the section `train`."""
 
 
 def size_of(text: str) -> int:
@@ -156,10 +125,10 @@ def plan_jobs(spec: Spec, store: Store, machine: Machine | None = None) -> tuple
     jobs: list[Planned] = []
     known: dict[str, Planned] = {}
     gates: dict[tuple[str, str], Gated] = {}
-    looking = Looking(store, "", Progress())
+    looking = RunContext(store, "", Progress(), is_planning=True)
     for point in spec.points:
         try:
-            cells = list(all_cells(Shapes(point.spec, looking))) if point.spec.train else []
+            cells = list(all_cells(Cells(point.spec, looking))) if point.spec.train else []
             jobs += _plan_rewriters(point, looking, machine)
         except UserError as error:
             if not point.keys:
@@ -183,13 +152,13 @@ def plan_jobs(spec: Spec, store: Store, machine: Machine | None = None) -> tuple
     return jobs, list(gates.values())
 
 
-def _plan_rewriters(point: Point, looking: Looking, machine: Machine | None) -> Iterator[Planned]:
+def _plan_rewriters(point: Point, looking: RunContext, machine: Machine | None) -> Iterator[Planned]:
     """Each is trained once, on one device."""
     spec, machine = point.spec, machine and replace(machine, count=1)
     for name, method in spec.rewriters.items():
         label = " ".join(filter(None, [point.label, f"{name} (rewriter)"]))
         try:
-            job = ShapeJobs(spec, looking).job(name, method, method.data, spec.seed, "rewriter")
+            job = Jobs(spec, looking).job(name, method, method.data, spec.seed, "rewriter")
             yield replace(plan_job(Cell(name, spec.seed, {}, [job]), job, looking.store, machine), cell=label)
         except NotRefined:
             size = _before_refinement(Samples(spec), [Pending(name, method, method.params, True)], machine)

@@ -1,11 +1,11 @@
 """What the stages of one run share."""
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
+from refinery.data.sources import read_source
 from refinery.errors import UserError
 from refinery.graph.rows import Cluster
 from refinery.graph.run import StepProgress, StepResult, run_graph
@@ -19,9 +19,6 @@ from refinery.records import REVIEW, SOURCE, Example, Outcome
 from refinery.spec.spec import Point, Spec
 from refinery.store.store import Row, Store
 from trainers import processes
-
-if TYPE_CHECKING:
-    from trainers.memory.forecast import RunForecast
 
 
 class NotRefined(UserError):
@@ -43,10 +40,10 @@ class RunContext:
     fallen: dict[str, str] | None = None
     """Training runs not to retry, as fingerprint to reason: they crashed the processes of parallel_training.py, which
     then starts new ones. None outside those processes."""
-    forecast: "RunForecast | None" = None
-    """As announced at the start."""
-    corrected: "RunForecast | None" = None
-    """The same at the pace of the first training steps."""
+    peaks: Mapping[str, int] = field(default_factory=dict)
+    """Bytes of memory by stage, as announced at the start."""
+    is_planning: bool = False
+    """Nothing is stored, and no weights are fetched."""
     _noted: set[str] = field(default_factory=set, init=False)
 
     def steps(self, spec: Spec) -> Mapping[str, str]:
@@ -66,6 +63,8 @@ class RunContext:
         self.progress.doing = f"reading the rows of {name}"
         fingerprint = self.steps(spec)[name]
         if not is_complete(self.store, fingerprint):
+            if self.is_planning and name not in spec.graph:
+                return [each.example for each in read_source(spec.all_sources[name]) if each.example is not None]
             if name in spec.graph or processes.count() > 1:
                 command = spec.command("run", "--stage", "refine")
                 raise NotRefined(f'step "{name}" is not complete; run `{command}` first')
@@ -121,19 +120,11 @@ class RunContext:
     @contextmanager
     def measuring(self, stage: str) -> Iterator[None]:
         """Keep the block under the memory that was announced for the stage, and store what it took."""
-        announced, started = self.forecast and self.forecast.stages[stage], time.monotonic()
-        with keeping_below(announced.memory if announced else None) as peak:
+        announced, started = self.peaks.get(stage), time.monotonic()
+        with keeping_below(announced) as peak:
             yield
         row: Row = {"run_id": self.id, "stage": stage, "seconds": time.monotonic() - started}
-        row |= {"peak_bytes": peak.resident, "forecast_bytes": announced and announced.memory}
-        row |= {"forecast_seconds": announced and announced.seconds}
-        self.store.add_run_stage(row | {"corrected_seconds": self.corrected and self.corrected.stages[stage].seconds})
-
-    def correct_forecast(self, method: str, step_seconds: Sequence[float]) -> None:
-        """`step_seconds`: of a training run of that method, so far. The first run with enough steps decides."""
-        if self.forecast and not self.corrected and (corrected := self.forecast.correct(method, step_seconds)):
-            self.corrected = corrected
-            self.progress.note(f"at the pace of these steps, training and evaluation take {corrected.describe_rest()}")
+        self.store.add_run_stage(row | {"peak_bytes": peak.resident, "forecast_bytes": announced})
 
     def note_once(self, line: str) -> None:
         if line not in self._noted:

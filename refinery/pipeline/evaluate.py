@@ -76,16 +76,6 @@ def evaluate_final(point: Point, run: RunContext) -> list[str]:
     return failed
 
 
-def load_benchmarks(spec: Spec, store: Store) -> None:
-    """Load the data of the benchmarks that need no held-out rows. Raises UserError if one is unavailable."""
-    settings, select = spec.evaluate, spec.train.select if spec.train else None
-    assert settings is not None
-    names = [name for name in (*settings.domain, *settings.general) if not name.startswith("heldout")]
-    names = [name for name in names if not settings.asks_step(name)]
-    if names:
-        harness.likelihood_benchmarks(names, settings, None, select, judging.of(spec, store))
-
-
 def _checkpoints(point: Point, run: RunContext, base: str) -> tuple[list[Row], list[str]]:
     """Return the checkpoints to score, and a line for each external checkpoint that cannot be loaded."""
     spec, store = point.spec, run.store

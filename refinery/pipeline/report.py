@@ -13,6 +13,7 @@ from refinery.pipeline.context import RunContext
 from refinery.pipeline.diagnose import diagnose_steps
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.stored_spec import spec_of
+from refinery.pipeline.tracking import track_results
 from refinery.spec.load import resolve_spec
 from refinery.spec.spec import Spec, shown
 from refinery.store.store import Row, Store
@@ -20,7 +21,7 @@ from reports.data import ReportData, benchmarks
 from reports.formats.tables import guarded
 from reports.gather.models import read_choice
 from reports.gather.rows import gather
-from reports.report import FORMATS, refuse_foreign_files, uncompared, write, write_several
+from reports.report import FORMATS, compose, refuse_foreign_files, uncompared, write, write_document
 
 SHORT = {"md": "markdown", "tex": "latex"}
 MATRIX = "matrix.csv"
@@ -52,11 +53,12 @@ def report(
     out: Path | str | None = None,
     formats: Sequence[str] = (),
     *,
+    long: bool = False,
     measuring: Progress | None = None,
 ) -> Report:
     """Write a report on the stores of one or several specs into the folder `out` (default: beside the first store), in
-    the given formats (default: all). Calls no model and trains nothing; works during a run. See `gathered` for
-    `measuring`."""
+    the given formats (default: all). Calls no model and trains nothing; works during a run. `long`: the Markdown has
+    every section, not only the first page. See `gathered` for `measuring`."""
     given: Sequence[Any] = specs if isinstance(specs, Sequence) and not isinstance(specs, str) else [specs]
     several = [spec_of(Path(each)) if isinstance(each, str | Path) else resolve_spec(each) for each in given]
     kinds = known_formats(formats)
@@ -66,7 +68,8 @@ def report(
     folder = several[0].store_path.parent
     if len(several) > 1:
         folder = folder.parent / f"report-{'-'.join(dict.fromkeys(spec.name for spec in several))}"[:100]
-    return Report(list(write_several(found, Path(out or folder), kinds).items()), found, missing)
+    files = write_document(compose(found), Path(out or folder), kinds, long=long)
+    return Report(list(files.items()), found, missing)
 
 
 def known_formats(asked: Sequence[str]) -> list[str]:
@@ -107,7 +110,9 @@ def report_run(spec: Spec, run: RunContext) -> list[str]:
             diagnose_steps(point.spec, run)
             run.progress.doing = "gathering what the report shows"
             data.append(gather(run.store, point.spec))
-            files += write(data[-1], point.spec.point_folder).items()
+            written = write(data[-1], point.spec.point_folder)
+            files += written.items()
+            track_results(data[-1], written, run.note_once)
     if spec.matrix:
         _write_scores(folder / MATRIX, spec, cell_scores(spec, run.store))
     run.progress.report(spec, data, files)

@@ -136,11 +136,11 @@ def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
         run.progress.note(f"warning: this CPU has no bfloat16, and is many times slower in it; {cure}")
     if not (spec.train or spec.rewriters or spec.evaluate) or count() > 1:
         return
-    from trainers.memory.check import check_memory, pending_methods
-    from trainers.memory.host import check_host
+    from refinery.plan.later_stages import check_later_stages
+    from trainers.memory.check import pending_methods
 
-    run.progress.doing = "estimating memory"
-    findings = [*check_memory(spec, run.store, stages, run.processes), *check_host(spec, run.store, stages)]
+    run.progress.doing = "checking what the stages need"
+    findings = list(check_later_stages(spec, run.store, stages, run.processes))
     lines = {"; ".join(filter(None, [each.message, each.cure])): each.level for each in findings}
     if refusals := [line for line, level in lines.items() if level == "fail"]:
         raise UserError("\n".join(refusals))
@@ -150,13 +150,6 @@ def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
         run.progress.note(f"warning: {unused_gpu.message}; {unused_gpu.cure}")
     if "evaluate" in stages and (pending := pending_methods(spec, run.store, stages)):
         _announce(spec, run, pending, stages)
-    for point in spec.points if "evaluate" in stages else ():
-        if point.spec.evaluate and pending_methods(point.spec, run.store, stages):
-            from refinery.pipeline.evaluate import load_benchmarks
-
-            run.progress.doing = "loading the benchmarks"
-            with run.apart(point, "evaluate", []):
-                load_benchmarks(point.spec, run.store)
 
 
 def _emulates_bfloat16(spec: Spec) -> bool:
@@ -168,20 +161,20 @@ def _emulates_bfloat16(spec: Spec) -> bool:
 
 
 def _announce(spec: Spec, run: RunContext, pending: Sequence["Pending"], stages: Sequence[str]) -> None:
-    """Log the forecast. Raises UserError if a container would end the run on the way."""
-    from trainers.memory.forecast import forecast_run
+    """Log the forecast of memory. Raises UserError if a container would end the run on the way."""
+    from trainers.memory.peak import forecast_peaks
 
     machine = find_machine()
     with suppress(UserError):  # the stage that needs the model or the rows reports it
-        run.forecast = forecast_run(spec, pending, machine)
+        run.peaks = forecast_peaks(spec, pending, machine)
         if spec.report.comparisons and spec.train and spec.source and not spec.matrix:
             from refinery.pipeline.arms import describe_arms, forecast_arms
 
             for line in describe_arms(forecast_arms(spec)):
                 run.progress.note(line)
-    if run.forecast is None:
+    if not run.peaks:
         return
-    needs = {name: run.forecast.stages[name].memory for name in stages if name != "report"}  # by then all is stored
+    needs = {name: run.peaks[name] for name in stages if name != "report"}  # by then all is stored
     if (excess := max(needs.values()) - machine.memory) > 0:
         name = max(needs, key=needs.__getitem__)
         problem = f"the stage {name} may need {format_bytes(excess)} more than {machine}"
@@ -189,7 +182,7 @@ def _announce(spec: Spec, run: RunContext, pending: Sequence["Pending"], stages:
         if machine.is_limited:
             raise UserError(f"{line}, or raise the limit")
         run.progress.note(f"warning: {line}")
-    run.progress.note(str(run.forecast))
+    run.progress.note(f"this takes up to {format_bytes(max(run.peaks.values()))} of memory")
 
 
 def _failures(spec: Spec, failed: Mapping[str, list[str]]) -> list[str]:

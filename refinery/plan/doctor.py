@@ -1,6 +1,6 @@
 """Check a run's requirements beforehand: device, servers, keys, models, contexts, encoders, libraries, disk.
 
-The only request sent is for a server's list of models. API keys are only reported as present or missing.
+No model is asked anything; a server is asked for its list of models. API keys are only reported as present or missing.
 """
 
 import os

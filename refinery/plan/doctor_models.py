@@ -67,7 +67,7 @@ def model_findings(spec: Spec, path: Path, probed: Probed) -> Iterator[Finding]:
     for name, steps in asked.items():
         model, what, longest = spec.models[name], f"models.{name}", probed.longest.get(name)
         if model.backend == "openai":
-            yield from _with_steps(_servers(what, model, keys.get(name), longest), steps)
+            yield from _with_steps(server_findings(what, model, keys.get(name), longest), steps)
         else:
             yield from _with_steps(_local(what, model, longest), steps)
     if stages := [key for key in ("train", "evaluate") if getattr(spec, key)]:
@@ -91,7 +91,9 @@ def in_bytes(size: float) -> str:
     return f"{size / 1e9:.1f} GB" if size >= 1e9 else f"{size / 1e6:.1f} MB"
 
 
-def _servers(what: str, model: ModelSpec, variable: str | None, longest: Longest | None) -> Iterator[Finding]:
+def server_findings(
+    what: str, model: ModelSpec, variable: str | None = None, longest: Longest | None = None
+) -> Iterator[Finding]:
     key = model.api_key.get_secret_value() if model.api_key else ""
     if variable and os.environ.get(variable):
         yield Finding("ok", what, f"the key {variable} is in the environment")

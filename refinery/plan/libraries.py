@@ -15,6 +15,9 @@ from refinery.spec import catalog
 from refinery.spec.spec import Spec, asking
 from refinery.versions import EXTRAS, NotInstalled, install_command, needed_by
 
+OWNERS = {"train": ("train",), "evaluate": ("evaluate", "benchmark ", "checkpoints.")}
+"""How the names begin of the parts of a spec that a stage uses."""
+
 
 @contextmanager
 def all_libraries(spec: Spec) -> Iterator[None]:
@@ -29,10 +32,13 @@ def all_libraries(spec: Spec) -> Iterator[None]:
         raise UserError(f"not installed: {', '.join(missing)}: {cure}") from error
 
 
-def libraries(spec: Spec) -> tuple[list[str], list[str], str]:
-    """Return (libraries that the spec needs, the missing ones, the command that installs those)."""
+def libraries(spec: Spec, stages: Sequence[str] | None = None) -> tuple[list[str], list[str], str]:
+    """Return (libraries that the spec needs, the missing ones, the command that installs those). `stages`: only what
+    those among them need that come after refining."""
     needed: dict[str, list[str]] = {}
     for names, owners in _needs(spec):
+        if stages is not None:
+            owners = [owner for owner in owners if any(owner.startswith(OWNERS.get(stage, ())) for stage in stages)]
         for name in names if owners else ():
             needed[name] = list(dict.fromkeys([*needed.get(name, []), *owners]))
     missing = [name for name in needed if find_spec(name) is None]

@@ -325,12 +325,15 @@ class ReportSpec(Section):
     baseline: str | None = None
     """The method that the others are compared with. Default: the first."""
     sections: list[str] = []
-    """The sections to show, in this order. Default: all, in the order of reports/report.py."""
+    """The sections to show, in this order. Default: the page `verdict`, with the others folded below it in the HTML."""
     margin: NonNegativeFloat = Field(default=0.05, lt=1)
     """A general score that provably drops by less than this counts as not forgotten."""
     comparisons: list[tuple[Name, Name]] = []
-    """Pairs of methods, as [[raft, sft]]. The run then begins with each method's cost, and ends with one table of all
+    """Pairs of methods, as [[raft, sft]]. The run then begins with each method's memory, and ends with one table of all
     and with which of these differences are shown, by Holm's correction over them."""
+    report_to: list[Literal["tensorboard", "wandb", "mlflow", "trackio"]] = []
+    """Run trackers that get the scores and the report of every checkpoint, also of those from elsewhere. A method's own
+    `report_to` sends its training curve too."""
 
 
 class LimitsSpec(Section):

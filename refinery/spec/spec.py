@@ -368,6 +368,13 @@ def asked(spec: Spec) -> list[str]:
     return list(dict.fromkeys(spec.models[name].model for name in asking(spec, "model")))
 
 
+def list_trackers(spec: Spec, name: str) -> list[str]:
+    """Return the trackers that get the results of a method, or of weights from elsewhere."""
+    method = spec.train.methods.get(name) if spec.train else None
+    own = getattr(method.params, "report_to", ()) if method else ()
+    return list(dict.fromkeys([*own, *spec.report.report_to]))
+
+
 def trainings(spec: Spec) -> int:
     """Return the maximum number of training runs: each method with each seed, plus the grid's points on one seed."""
     if spec.train is None:

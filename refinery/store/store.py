@@ -104,7 +104,7 @@ class Store(StoredRows, StoredAnswers):
         """Return each stage as the run that worked longest on it had it, since a repeated command finds the work
         done. Only runs of one spec count: the newest that had a forecast, or else the newest."""
         timed = "SELECT s.*, r.spec_digest, r.started_at FROM run_stages s JOIN runs r ON r.id = s.run_id"
-        newest = "SELECT spec_digest FROM timed ORDER BY forecast_seconds IS NULL, started_at DESC LIMIT 1"
+        newest = "SELECT spec_digest FROM timed ORDER BY forecast_bytes IS NULL, started_at DESC LIMIT 1"
         longest = "row_number() OVER (PARTITION BY stage ORDER BY seconds DESC) = 1"
         return self.query(f"WITH timed AS ({timed}) FROM timed WHERE spec_digest = ({newest}) QUALIFY {longest}")
 

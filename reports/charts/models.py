@@ -99,14 +99,12 @@ class Dots:
 
     label: str
     spans: Sequence[tuple[int, Span]]
-    group: str = ""
 
 
 def dots(rows: Sequence[Dots], series: Mapping[str, int], margin: float) -> Drawing | None:
     """Plot the change from the base per benchmark, one dot per method, with intervals; the margin band is shaded."""
-    height = 15 * len(series) + (34 if crowded(series) else 16)
-    groups = 18 * len({row.group for row in rows})
-    heights = (90 + height * len(rows) + groups, 105 + (height + 17) * len(rows) + groups)
+    height = 15 * len(series) + 34 if crowded(series) else 7 * len(series) + 9
+    heights = (80 + height * len(rows), 95 + (height + 22) * len(rows))
 
     def draw(figure: Any, width: int) -> None:
         axes, named = figure.subplots(), crowded(series)
@@ -114,27 +112,25 @@ def dots(rows: Sequence[Dots], series: Mapping[str, int], margin: float) -> Draw
         axes.axvline(0, color=QUIET, linewidth=1)
         axes.axvspan(-margin, margin, color=SHADE, alpha=0.1, linewidth=0)
         across, step = axes.get_yaxis_transform(), 1 / (len(series) + (2.2 if above else 1.2))  # spacing of dots
-        places = _places_of(rows, 1.4 * step if above else 0.45)
         found: dict[int, list[tuple[Span, Span]]] = {}
-        for row, place, opens in places:
-            first = place - step * (len(row.spans) - 1) / 2 + (step * 0.4 if above else 0)
-            if opens:
-                head = first - 2.4 * step if above else place - 0.62
-                axes.text(0, head, row.group, transform=across, color=QUIET, fontsize=11)
+        for place, row in enumerate(rows):
+            first = place - step * (len(row.spans) - 1) / 2 + (step * 0.6 if above else 0)
+            if place % 2:
+                axes.axhspan(place - 0.5, place + 0.5, color=QUIET, alpha=0.06, linewidth=0)
             if above:
-                axes.text(0, first - 1.1 * step, shown(row.label, 40), transform=across, fontsize=11.5, va="center")
+                axes.text(0, first - 1.3 * step, shown(row.label, 40), transform=across, fontsize=11.5, va="center")
             for number, (at, span) in enumerate(row.spans):
                 if span.known:
                     found.setdefault(at, []).append((span, Span(first + step * number)))
         for number, pairs in found.items():
             marks(axes, [x for x, _ in pairs], [y for _, y in pairs], number, size=7)
-        axes.set_ylim(places[-1][1] + (0.5 if named else 0.6), -0.5)
+        axes.set_ylim(len(rows) - 0.5, -0.5)
         if named:
             of = {number: shown(name, 24 if width > NARROW else 12) for name, number in series.items()}
             ticks = [(y.value, of[number]) for number, pairs in found.items() for _, y in pairs]
             axes.set_yticks(*zip(*ticks, strict=True), fontsize=10)
         else:
-            axes.set_yticks([p for _, p, _ in places], ["" if above else shown(row.label, 24) for row, _, _ in places])
+            axes.set_yticks(range(len(rows)), ["" if above else shown(row.label, 30) for row in rows])
         axes.tick_params(axis="y", length=0)
         axes.spines["left"].set_visible(False)
         axes.grid(axis="x")
@@ -144,17 +140,6 @@ def dots(rows: Sequence[Dots], series: Mapping[str, int], margin: float) -> Draw
             legend(figure, series, width)
 
     return chart(draw, heights)
-
-
-def _places_of(rows: Sequence[Dots], gap: float) -> list[tuple[Dots, float, bool]]:
-    """Return (row, position, whether it starts a group) for each row. `gap`, in row heights, precedes each group."""
-    places, place = [], 0.0
-    for number, row in enumerate(rows):
-        opens = bool(row.group) and (number == 0 or rows[number - 1].group != row.group)
-        place += gap if opens else 0.0
-        places.append((row, place, opens))
-        place += 1
-    return places
 
 
 @dataclass(frozen=True)

@@ -18,7 +18,8 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
 from reports import numbers
-from reports.blocks import Block, Explorer, Heading, clean, numbered, plain, slug, spans
+from reports.blocks import Block, Explorer, Figure, Heading, clean, numbered, plain, slug, spans
+from reports.charts import svg
 
 POLICY = (
     "default-src 'none'; style-src 'unsafe-inline'; script-src 'sha256-{}'; base-uri 'none'; form-action 'none'; "
@@ -71,35 +72,39 @@ def _macros() -> Any:
     return found.get_template("page.html").module
 
 
-def render(title: str, lines: Sequence[str], blocks: Sequence[Block]) -> str:
-    """The page: title, lines of facts under it, table of contents, blocks in sections."""
+def render(title: str, lines: Sequence[str], blocks: Sequence[Block], folded: Sequence[Block] = ()) -> str:
+    """The page: title, lines of facts under it, and the blocks. The sections of `folded` open on demand."""
     code = script()
     digest = base64.b64encode(hashlib.sha256(code.encode()).digest()).decode()
-    return str(_macros().document(title, lines, blocks, Page(), POLICY.format(digest), style(), code))
+    page = Page()
+    body = Markup(page.sections(blocks) + page.sections(folded, is_folded=True))
+    return str(_macros().document(title, lines, body, POLICY.format(digest), style(), code))
+
+
+def render_chart(figure: Figure) -> str:
+    """Return the wide drawing as an SVG file with the page's colours."""
+    assert figure.chart is not None
+    wide = figure.chart("c", figure.title, figure.description).partition("</svg>")[0]
+    sheet = f"{_file('colours.css')}:root {{ background: var(--paper); font-family: var(--sans); }}"
+    opening = f'<svg xmlns="http://www.w3.org/2000/svg" width="{svg.WIDE}"'
+    return f"{opening}{wide.removeprefix('<svg')}<style>{sheet}</style></svg>\n"
 
 
 class Page:
     """The state of one document; gives each heading and figure a unique id."""
 
     def __init__(self) -> None:
-        self.chapters: list[tuple[str, str]] = []
-        """Id and text of each heading of level 2 so far."""
-        self.in_section = False
         self._taken: set[str] = {"content", "theme"}
 
-    def sections(self, blocks: Sequence[Block]) -> str:
+    def sections(self, blocks: Sequence[Block], *, is_folded: bool = False) -> str:
         """HTML of the blocks; each heading of level 2 opens a `<section>`."""
-        return str(_macros().sections(blocks, self))
-
-    def open_section(self) -> str:
-        """Open a section and return the id of its heading."""
-        self.in_section = True
-        return self.chapters[-1][0]
-
-    def heading(self, one: Heading) -> str:
-        anchor = self.anchor(one.text)
-        self.chapters += [(anchor, one.text)] if one.level == 2 else []
-        return anchor
+        sections: list[tuple[Heading | None, list[Block]]] = [(None, [])]
+        for block in blocks:
+            if isinstance(block, Heading) and block.level == 2:
+                sections.append((block, []))
+            else:
+                sections[-1][1].append(block)
+        return "".join(str(_macros().section(heading, inside, self, is_folded)) for heading, inside in sections)
 
     def anchor(self, text: str) -> str:
         """An id that no other element has."""

@@ -1,10 +1,10 @@
-"""Renders blocks as GitHub-flavoured Markdown. Charts are replaced by their data tables."""
+"""Renders blocks as GitHub-flavoured Markdown. A chart is replaced by its data table, unless it has a file."""
 
 import re
 from collections.abc import Sequence
 
 from reports import blocks as kinds
-from reports.blocks import Block, See, Span, Strong, Table, Text, clean, slug, spans
+from reports.blocks import Aside, Block, See, Span, Strong, Table, Text, clean, slug, spans
 
 _MARKUP = re.compile(r"[\\`*{}\[\]<>#|~$!@]|(?<![A-Za-z0-9])_|_(?![A-Za-z0-9])")
 _INTERVAL = re.compile(r"(\[[−+\d., ∞]+\](?![(\[:]))")
@@ -45,7 +45,7 @@ def _span(span: Span) -> str:
         return (" " if lead else "") + escape(span) + (" " if tail and span.strip() else "")
     if isinstance(span, Strong):
         return f"**{escape(span.text)}**"
-    return code_span(span.text)
+    return escape(span.text) if isinstance(span, Aside) else code_span(span.text)
 
 
 def code_span(text: str) -> str:
@@ -73,11 +73,15 @@ def block(one: Block) -> str:
             return "\n".join(f"- {inline(item)}" for item in one.items)
         case kinds.Table():
             return _table(one)
+        case kinds.Figure() if not one.data.rows:
+            return f"![{escape(one.title)}]({one.file})" if one.file and one.chart else ""
         case kinds.Figure():
             caption = f"\n\n{escape(one.caption)}" if one.caption else ""
             return f"**{escape(one.title)}**{caption}\n\n{_table(one.data)}"
         case kinds.Code():
             return fence(one.text, one.language)
+        case kinds.Side() if one.is_brief:
+            return _side_as_list(one)
         case kinds.Side():
             return "\n\n".join(_side(*column) for column in one.columns)
         case kinds.Explorer():
@@ -107,3 +111,12 @@ def _table(table: Table) -> str:
 def _side(label: str, text: str, remark: str) -> str:
     note = f" ({escape(remark)})" if remark else ""
     return f"{escape(label)}{note}:\n\n{fence(text)}"
+
+
+def _side_as_list(side: kinds.Side) -> str:
+    """The first text, usually the prompt, leads the list."""
+    lines = []
+    for label, text, remark in side.columns:
+        note = f" ({escape(remark)})" if remark else ""
+        lines.append(f"{escape(label)}{note}: {escape(text)}")
+    return "\n- ".join(lines)

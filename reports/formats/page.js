@@ -30,6 +30,15 @@
     try { localStorage.setItem("refinery-theme", chosen); } catch { /* as above */ }
   });
 
+  // ---- a link opens the section that it points to
+
+  const reveal = () => {
+    const fold = document.getElementById(location.hash.slice(1))?.closest(".folded > details");
+    if (fold) fold.open = true;
+  };
+  addEventListener("hashchange", reveal);
+  reveal();
+
   // ---- tables: sort by a column, keep rows that hold a text
 
   const number = (text) => {

@@ -79,8 +79,8 @@ def comparison(
     if base is None or not finals or spec.evaluate is None:
         return [], None
     arms = [arm(store, name, rows) for name, rows in {BASE: [base], **finals}.items()]
-    loaded = read(arms, benchmarks(spec)).rising()
-    if not any(set(panel.values) - {BASE} for panel in loaded.found):
+    loaded = read(arms, benchmarks(spec) | dict.fromkeys(spec.evaluate.other, "other")).rising()
+    if not any(set(panel.values) - {BASE} for panel in (*loaded.found, *loaded.beside)):
         notes += [f"{note.removesuffix('.')}." for note in loaded.notes]
         if loaded.untestable and not loaded.kinds:
             notes.append(

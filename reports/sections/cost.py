@@ -57,8 +57,6 @@ def _stages(data: ReportData) -> Table:
     measured = {row["stage"]: row for row in data.store.run_stages()}
     columns = {
         "Time": ("seconds", numbers.duration),
-        "Time forecast": ("forecast_seconds", numbers.duration),
-        "After the first steps": ("corrected_seconds", numbers.duration),
         "Peak memory": ("peak_bytes", _format_memory),
         "Memory forecast": ("forecast_bytes", _format_memory),
     }

@@ -23,9 +23,7 @@ def render(data: ReportData) -> list[Block]:
         blocks += _sweep(swept)
     final = data.final.name if data.final else ""
     main = next((each for each in data.compared if (each.raw, each.refined) == (RAW, final)), None)
-    if main is None:
-        blocks.append(Paragraph("No diagnostics have been computed for the step that the methods learn from."))
-    else:
+    if main is not None:
         opening: Text = ["Measures of ", Mono(final), " against the references."]
         blocks += [Paragraph(opening), *_compared(main)]
     for other in data.compared:

@@ -10,14 +10,14 @@ from reports.data import ItemShown, ReportData, RowShown
 
 
 def render(data: ReportData) -> list[Block]:
-    if data.spec.source is None and not data.items:
+    if not (data.rows or data.items or data.removing):
         return []
     blocks: list[Block] = [Heading("Examples")]
     if data.removing:
         text = f"Text was removed by {', '.join(data.removing)}, so this report quotes no row as it was before, and no "
         blocks.append(Paragraph(f"{text}held-out row. `refinery view` has them all.", "note"))
     if not data.rows and not data.items:
-        return [*blocks, Paragraph("There are no refined rows to show.")]
+        return blocks
     blocks.append(Paragraph("These are picked by a hash of their ids, not by hand.", "note"))
     if data.rows:
         blocks += [Heading("Rows, from reference to response", 3), *(b for row in data.rows for b in _row(row))]

@@ -1,12 +1,10 @@
-"""Each method's change from the base on every benchmark, and its uncertainty."""
+"""Each method's change from the base on every benchmark, with its tests and the items lost and gained."""
 
 from collections.abc import Sequence
 
 from evals.compare.results import Effect, MethodResult
 from reports import numbers
-from reports.blocks import Block, Cells, Details, Figure, Heading, Mono, Span, Strong, Table, Text
-from reports.charts import models as plots
-from reports.charts.models import span
+from reports.blocks import Block, Cells, Details, Heading, Mono, Span, Strong, Table, Text
 from reports.data import ReportData
 
 
@@ -15,33 +13,13 @@ def render(data: ReportData) -> list[Block]:
     if comparison is None:
         return []
     methods = list(comparison.methods.values())
-    blocks: list[Block] = [Heading("Forgetting per benchmark"), _figure(data, methods, comparison.margin)]
-    return [*blocks, Heading("How sure this is", 3), *_certainty(methods, comparison.margin)]
+    if not (changes := _changes(methods)).rows:
+        return []
+    certainty = _certainty(methods, comparison.margin)
+    return [Heading("Forgetting per benchmark"), changes, Heading("How sure this is", 3), *certainty]
 
 
 # ---- changes
-
-
-def _figure(data: ReportData, methods: Sequence[MethodResult], margin: float) -> Figure | Table:
-    rows = []
-    for kind, words in (("domain", "domain: should rise"), ("general", "general: should stay")):
-        for benchmark, effects in _by_benchmark(methods, kind).items():
-            spans = [(data.series(name), span(effect.vs_base)) for name, effect in effects.items()]
-            if not any(effect.vs_base.is_cosine for effect in effects.values()):  # the axis is in points
-                rows.append(plots.Dots(benchmark, spans, words))
-    if not rows:
-        return _changes(methods)
-    series = {method.name: data.series(method.name) for method in methods}
-    description = "A row for each benchmark, a mark for each method: the change of its score against the base."
-    marks = (
-        "Marks are means over seeds, lines 95% intervals over seeds and items. In the shaded band the change is less "
-        f"than the margin of {numbers.margin_points(margin)} points: a general score is kept where its whole line lies "
-        "right of the band’s left edge."
-    )
-    if any(panel.is_cosine for panel in data.panels):
-        marks += " Similarities are in the table alone."
-    chart = plots.dots(rows, series, 100 * margin)
-    return Figure("Change against the base, per benchmark", description, chart, _changes(methods), marks=marks)
 
 
 def _by_benchmark(methods: Sequence[MethodResult], kind: str) -> dict[str, dict[str, Effect]]:
@@ -70,7 +48,7 @@ def _changes(methods: Sequence[MethodResult]) -> Table:
         "of no change, adjusted over all methods and general benchmarks. Verdict: from a test for losses only; "
         "beside the general mean, it is that on all skills. n: items × seeds."
     )
-    return Table.of(rows, note=note)
+    return Table.of(rows, note=note, name="forgetting-per-benchmark-change-against-the-base-per-benchmark")
 
 
 def _list_outcomes(methods: Sequence[MethodResult], skill: str) -> dict[str, str]:
@@ -119,7 +97,7 @@ def _certainty(methods: Sequence[MethodResult], margin: float) -> list[Block]:
     for method in methods:
         if method.general_mean is None:
             continue
-        change, best = method.general_mean.vs_base, method.vs_best_domain
+        change = method.general_mean.vs_base
         rows.append(
             {
                 "Method": Mono(method.name),
@@ -127,15 +105,12 @@ def _certainty(methods: Sequence[MethodResult], margin: float) -> list[Block]:
                 "p of no change": numbers.p_value(change.p),
                 loss: numbers.p_value(change.p_worse),
                 "MDE, points": numbers.detectable(change.detectable) if change.p > 0.05 else "",
-                "Domain against the best, points": "the best" if best and best.note else numbers.labelled_change(best),
-                "Matches the best": "yes" if method.matches_best_domain else "not shown",
             }
         )
     note = (
         f"The {loss} or more is one-sided, for non-inferiority (the lower of TOST’s two tests), of the mean "
         "alone. MDE: minimum detectable effect at the 5% level and 80% power, shown where the "
-        "change is not significant. Matches the best: the interval excludes a domain mean lower than the best by the "
-        "margin or more."
+        "change is not significant."
     )
     exact = Details("Exact tests of single training runs (McNemar)", [_mcnemar(methods)])
     return [Table.of(rows, note=note), *_centred(methods), exact]

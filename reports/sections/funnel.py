@@ -13,12 +13,9 @@ from reports.data import ReportData, Step
 
 
 def render(data: ReportData) -> list[Block]:
-    if data.spec.source is None:
+    if not (steps := [step for step in data.steps if step.op != "source"]):
         return []
-    steps = [step for step in data.steps if step.op != "source"]
     blocks: list[Block] = [Heading("Refinement funnel")]
-    if not steps:
-        return [*blocks, Paragraph("The spec has no refinement steps: the methods learn from the references.")]
     if data.final is not None:
         blocks += [outcome(data, data.final), *_describe_authors(data, data.final)]
     measures = (row for pair in reversed(data.compared) for row in pair.rows)

@@ -1,4 +1,4 @@
-"""The first screen of a spec with `report.comparisons`: every arm's task, general skill and cost, and what is shown."""
+"""For a spec with `report.comparisons`: each method's difference from the baseline, and its time."""
 
 import math
 from collections.abc import Sequence
@@ -11,9 +11,7 @@ from refinery.spec.spec import list_needed
 from reports import numbers
 from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table
 from reports.data import ReportData
-from reports.formats.terminal import in_order
 from reports.sections.cost import seconds_of, time_step
-from reports.sections.pareto import show_tradeoff
 
 if TYPE_CHECKING:  # scipy.stats is slow to import
     from evals.compare.arms import ArmDifference
@@ -28,28 +26,27 @@ VERBS = {
 
 
 def render(data: ReportData) -> list[Block]:
-    if not (blocks := _summarise(data)):
+    if not (finding := describe_comparisons(data)):
         return []
-    table, _, finding = blocks
-    return [Heading("Methods compared"), finding, table, *show_tradeoff(data)]
+    return [Heading("Methods compared"), Paragraph(finding, "lead"), _tabulate(data)]
 
 
 def close_on_methods(data: ReportData) -> list[Block]:
-    """For a terminal, which has no chart; empty unless the spec asks for comparisons."""
-    where = "The report opens with the chart of task against skill."
-    where += f" Every arm's weights are in {data.spec.store_path.parent / 'models'}" if data.trained else ""
-    return [*blocks, Paragraph(where)] if (blocks := _summarise(data)) else []
-
-
-def _summarise(data: ReportData) -> list[Block]:
-    """Return the table, its note and the finding."""
-    if not data.spec.report.comparisons or data.comparison is None:
+    """For a terminal; empty unless the spec asks for comparisons."""
+    if not (finding := describe_comparisons(data)):
         return []
+    table, where = _tabulate(data), "The report has every benchmark, and a chart."
+    where += f" Every arm's weights are in {data.spec.store_path.parent / 'models'}" if data.trained else ""
+    return [table, Paragraph(table.note, "note"), Paragraph(finding, "lead"), Paragraph(where)]
+
+
+def describe_comparisons(data: ReportData) -> str:
+    """Say which of the spec's comparisons show a difference; "" if it has none."""
+    if not data.spec.report.comparisons or data.comparison is None:
+        return ""
     from evals.compare.arms import compare_arms
 
-    table = _tabulate(data)
-    finding = describe_differences(compare_arms(data.panels, data.spec.report.comparisons))
-    return [table, Paragraph(table.note, "note"), Paragraph(finding, "lead")]
+    return describe_differences(compare_arms(data.panels, data.spec.report.comparisons))
 
 
 def time_arm(data: ReportData, arm: str) -> float:
@@ -64,7 +61,7 @@ def time_arm(data: ReportData, arm: str) -> float:
 
 def _tabulate(data: ReportData) -> Table:
     assert data.comparison is not None
-    baseline, methods = data.comparison.baseline, [data.comparison.methods[name] for name in in_order(data.comparison)]
+    baseline, methods = data.comparison.baseline, data.comparison.ordered
 
     def describe(title: str, effect: Effect | None, *, is_base: bool = False) -> Cells:
         score = None if effect is None else effect.base if is_base else effect.score

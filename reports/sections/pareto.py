@@ -1,29 +1,39 @@
 """Domain gain against general loss: every method in one plot, and which methods are on the Pareto front."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from evals.compare.items import BASE, align_items
+from evals.compare.results import Comparison, Effect
 from reports import numbers
 from reports.blocks import Block, Cells, Figure, Heading, Mono, Paragraph, Span, Table, listed
 from reports.charts import models as plots
 from reports.charts.models import span
 from reports.data import ReportData
-from reports.sections.summary import Measured, in_plane
+
+
+class Measured(NamedTuple):
+    """A method that has both means."""
+
+    name: str
+    domain: Effect
+    general: Effect
 
 
 def render(data: ReportData) -> list[Block]:
-    return [] if data.spec.report.comparisons else show_tradeoff(data)  # else it follows their table
-
-
-def show_tradeoff(data: ReportData) -> list[Block]:
-    measured = in_plane(data.comparison) if data.comparison else []
-    if not measured or data.comparison is None:
+    if data.comparison is None or len(measured := in_plane(data.comparison)) < 2:
         return []
-    blocks: list[Block] = [Heading("Gain against loss"), _figure(data, data.comparison.margin, measured)]
-    return [*blocks, *([_front(measured)] if len(measured) > 1 else [])]
+    return [Heading("Gain against loss"), _figure(data, data.comparison.margin, measured), _front(measured)]
+
+
+def in_plane(comparison: Comparison) -> list[Measured]:
+    return [
+        Measured(method.name, method.domain_mean, method.general_mean)
+        for method in comparison.methods.values()
+        if method.domain_mean and method.general_mean
+    ]
 
 
 def _figure(data: ReportData, margin: float, measured: Sequence[Measured]) -> Figure:
@@ -96,11 +106,12 @@ def _apart(lower: Measured, upper: Measured) -> bool:
 def seed_changes(data: ReportData, method: str) -> list[tuple[float, float]]:
     """(domain, general) change against the base of each single seed: unweighted means over benchmarks."""
     from evals.compare.task_verdict import select_task  # scipy.stats is slow to import
+    from evals.compare.verdict import select_skills
 
     found: list[list[float]] = []
     for kind in ("domain", "general"):
         own = [p for p in data.panels if p.kind == kind and method in p.values]
-        own = align_items(select_task(own) if kind == "domain" else own, [method, BASE])
+        own = align_items(select_task(own) if kind == "domain" else select_skills(own, method), [method, BASE])
         changes = [p.values[method].mean(1) - p.values[BASE].mean() for p in own]
         found.append(np.mean(changes, axis=0).tolist() if changes else [])
     return list(zip(*found, strict=False))

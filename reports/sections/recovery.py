@@ -14,7 +14,10 @@ def render(data: ReportData) -> list[Block]:
     comparison = data.comparison
     if comparison is None or not (set(comparison.methods) - {comparison.baseline}):
         return []
-    figure = [_figure(comparison)] if comparison.baseline in comparison.methods else []
+    effects = [
+        each for method in comparison.methods.values() for each in (method.general_mean, *method.general.values())
+    ]
+    figure = [_figure(comparison)] if any(each and each.damage_recovered.estimable for each in effects) else []
     return [Heading("Recovery"), *figure, *_ratios(list(comparison.methods.values()), comparison.baseline)]
 
 

@@ -1,104 +1,126 @@
-"""The report's first screen: the verdict (reports/verdict.py), a chart of the skills, and answers before and after."""
+"""The report's one page: what was compared, the verdict, every method on every benchmark, answers, what to do next."""
 
 from collections.abc import Sequence
 
-from evals.compare.items import BASE, Panel, align_items
-from evals.compare.outcomes import TaskResult
-from evals.compare.results import Comparison, Estimate
+from evals.compare.outcomes import ModelVerdict
+from evals.compare.results import Comparison
 from reports import numbers, sentences
-from reports.blocks import Block, Figure, Heading, Mono, Paragraph, See, Side, Span, Table, abridge, plain
-from reports.charts.skills import SkillRow, skill_dots
+from reports.blocks import Block, Bullets, Figure, Heading, Mono, Paragraph, Side, Span, Table, Text
+from reports.charts import models as plots
 from reports.data import ReportData
 from reports.gather.items import Example
-from reports.verdict import Closing, close_on_best, close_on_chosen
-from reports.verdict_table import list_rows, tabulate_verdict
+from reports.sections.methods import describe_comparisons
+from reports.sections.summary import LAB, list_notes
+from reports.verdict import Closing, close_on_best, close_on_chosen, fit_to_line
+from reports.verdict_table import Row, list_longest, list_rows, tabulate_methods
 
-SHOWN = 400
-"""Characters of a prompt or an answer."""
+CHART = "report.svg"
+FEW_METHODS = 3
+"""Up to this many get a sentence each."""
+FEW_NOTES = 3
+"""Further notes are left to the section `summary`."""
 
 
 def render(data: ReportData) -> list[Block]:
-    closing = close_on_chosen(data) or (None if data.spec.report.comparisons else close_on_best(data))
+    closing = close_on_chosen(data) or close_on_best(data)
     if closing is None or data.comparison is None:
         return []
-    caveats = sentences.describe_caveats(closing.verdict)
-    return [
-        Heading("Verdict"),
-        Paragraph(" ".join(closing.findings), "lead"),
-        *([Paragraph(" ".join(caveats), "note")] if caveats else []),
-        _chart_skills(data, closing),
-        *(_show_answers(example, closing.arms) for example in closing.examples),
-        *(Paragraph(advice, "warning") for advice in closing.advice),
-        Paragraph(_explain_picks(data, data.comparison, closing), "note"),
-    ]
+    verdicts = list(data.comparison.verdicts.values())
+    caveats = dict.fromkeys(caveat for verdict in verdicts for caveat in sentences.describe_caveats(verdict))
+    blocks: list[Block] = [Heading("Verdict"), Paragraph(_introduce(data, data.comparison))]
+    blocks += [Paragraph(text, "lead") for text in _answer(data, closing, verdicts)]
+    if caveats:
+        blocks.append(Paragraph(" ".join(caveats), "note"))
+    blocks += [tabulate_methods(verdicts), *_chart_changes(data, verdicts), *_show_notes(data)]
+    if closing.examples:
+        blocks.append(Heading("Answers before and after", 3))
+        blocks += [_show_answers(example, closing.arms) for example in _pick_two(closing.examples)]
+        rule = "Picked by rule: where the base scored lowest on the task, and where a lost skill shows."
+        blocks.append(Paragraph(rule, "note"))
+    return [*blocks, Heading("What to do next", 3), Bullets(_list_next_steps(data, closing, verdicts))]
 
 
-def _chart_skills(data: ReportData, closing: Closing) -> Figure | Table:
-    """The chart has the table's accuracies, with an interval for each score."""
-    from evals.compare.verdict import group_skills  # scipy.stats is slow to import
-
-    verdict, table = closing.verdict, tabulate_verdict(closing.verdict, closing.control)
-    skills, rows = group_skills([panel for panel in data.panels if panel.kind == "general"]), []
-    tested = [skill.name for skill in verdict.skills if skill.outcome != "not testable"]
-    skills[""] = [panel for name in tested for panel in skills[name]]
-    listed = list_rows(verdict, closing.control)
-    for (title, result, _), cells in zip(listed, table.rows, strict=True):
-        if isinstance(result, TaskResult):
-            panels = [panel for panel in data.panels if panel.benchmark in result.benchmarks]
-        else:
-            panels = skills.get(result.name, [])
-        if panels and not panels[0].is_cosine:  # the axis is in percent
-            rows.append(SkillRow(title, _estimate_scores(panels, closing.arms), plain(cells[-1])))
-    if not rows:
-        return table
-    series = {name: data.series(name) if index else None for index, name in enumerate(closing.arms)}
-    seeds = numbers.numbers(sorted({len(data.arms[name]) for name in closing.arms[1:]}))
-    marks = f"Lines are 95% intervals; outcomes are those of {verdict.model}. Seeds per method: {seeds}."
-    if any(row.has_other_items for row in listed):
-        marks += f" {closing.arms[1]} stopped at another stage; the table has the base on its items too."
-    description = "For the task and each skill, the score of the base model and of each method."
-    return Figure("Before and after", description, skill_dots(rows, series), table, "", marks)
+def _introduce(data: ReportData, comparison: Comparison) -> list[Span]:
+    text: list[Span] = ["Compared with the base model before fine-tuning: "]
+    for method in comparison.ordered:
+        run = data.checkpoints[method.name][0]
+        facts = [f"method {run['method']}" if method.name in data.trained else "trained elsewhere"]
+        if method.name in data.trained and (rows := (run["manifest"] or {}).get("rows_trained")):
+            facts.append(numbers.counted(rows, "row"))
+        facts.append(numbers.counted(method.n_seeds, "seed"))
+        text += [Mono(method.name), f" ({', '.join(facts)})", ", "]
+    return [*text[:-1], f". {LAB}" if data.lab else "."]
 
 
-def _estimate_scores(panels: Sequence[Panel], arms: Sequence[str]) -> dict[str, Estimate]:
-    from evals.compare import estimates
+def _answer(data: ReportData, closing: Closing, verdicts: Sequence[ModelVerdict]) -> list[str]:
+    """Return paragraphs. A run that has chosen a model is told from its side; any other treats all alike."""
+    if len(verdicts) == 1 or (data.spec.train and data.spec.train.select.among):
+        return [" ".join(closing.findings)]
+    if len(verdicts) <= FEW_METHODS:
+        answers = [sentences.describe_briefly(verdict) for verdict in verdicts]
+    else:
+        answers = sentences.group_outcomes(verdicts)
+    if all(not verdict.general or verdict.general.outcome == "not testable" for verdict in verdicts):
+        answers.append(sentences.describe_skills(verdicts[0]))
+    return [sentence for sentence in (*answers, describe_comparisons(data)) if sentence]
 
-    scored = [arm for arm in arms if all(arm in panel.values for panel in panels)]
-    return {
-        arm: estimates.mean(align_items(panels, [BASE, arm, arms[-1]]), [arm], lambda scores: scores, 0)
-        for arm in scored
-    }
+
+def _chart_changes(data: ReportData, verdicts: Sequence[ModelVerdict]) -> list[Figure]:
+    """A similarity has no place on an axis of points."""
+    rows_by_model = {verdict.model: list_rows(verdict) for verdict in verdicts}
+    dots = []
+    for key, (shown, _) in list_longest(verdicts).items():
+        if shown.is_loss or not shown.change.is_cosine:
+            spans = [
+                (data.series(name), _plot_change(rows[key])) for name, rows in rows_by_model.items() if key in rows
+            ]
+            dots.append(plots.Dots(f"{shown.title}, % lower" if shown.is_loss else shown.title, spans))
+    if not dots:
+        return []
+    margin = verdicts[0].margin
+    chart = plots.dots(dots, {name: data.series(name) for name in rows_by_model}, 100 * margin)
+    description = "A row for each benchmark, a mark for each method: the change of its score from the base."
+    marks = f"Right is better. Lines are 95% intervals; the band is {numbers.margin_points(margin)} points either way."
+    return [Figure("Change from the base", description, chart, Table([], []), marks=marks, file=CHART)]
+
+
+def _plot_change(row: Row) -> plots.Span:
+    if not row.is_loss:
+        return plots.span(row.change)
+    before = row.result.before or 1.0
+    return plots.span(numbers.Range(1 - row.result.after / before, -row.result.high / before, -row.result.low / before))
+
+
+def _show_notes(data: ReportData) -> list[Block]:
+    notes = list_notes(data)
+    if len(notes) > FEW_NOTES + 1:
+        notes[FEW_NOTES:] = [f"{len(notes) - FEW_NOTES} more notes are in the section Summary."]
+    return [Paragraph(" ".join(notes), "note")] if notes else []
+
+
+def _pick_two(examples: Sequence[Example]) -> Sequence[Example]:
+    """Of a learnt, a saved and a lost item, the saved one is the least needed."""
+    return [examples[0], examples[-1]] if len(examples) > 2 else examples
 
 
 def _show_answers(example: Example, arms: Sequence[str]) -> Side:
     title, benchmark, item = example
-    marks = [sentences.mark_answer(benchmark, value) for value in item.values]
-    return Side(
-        [
-            ("Prompt", _cut(item.prompt), title[0].lower() + title[1:]),
-            *zip(arms, map(_cut, item.answers), marks, strict=True),
-        ]
-    )
+    columns = [("Prompt", fit_to_line(item.prompt, keep_end=True), title[0].lower() + title[1:])]
+    for arm, answer, value in zip(arms, item.answers, item.values, strict=True):
+        columns.append((arm, fit_to_line(answer), sentences.mark_answer(benchmark, value)))
+    return Side(columns, is_brief=True)
 
 
-def _cut(text: str) -> str:
-    return abridge(text.strip(), SHOWN) or "(nothing)"
-
-
-def _explain_picks(data: ReportData, comparison: Comparison, closing: Closing) -> list[Span]:
-    """Say why this method and these items are shown."""
-    text: list[Span] = []
-    method = closing.verdict.model
+def _list_next_steps(data: ReportData, closing: Closing, verdicts: Sequence[ModelVerdict]) -> list[Text]:
+    steps: list[Text] = [*closing.advice]
     if closing.folder:
-        text += [f"The weights of {method} are in ", Mono(str(closing.folder)), ". "]
-    elif len(comparison.methods) > 1:
-        rule = "by its validation score or else its place in the spec, not by these items"
-        text.append(f"Of {len(comparison.methods)} methods, {method} is shown: {rule}. ")
-    if closing.examples:
-        rule = "where the base scored lowest on the task, and where a lost skill shows"
-        text.append(f"The answers are picked by rule: {rule}. ")
-    if data.lab:
-        text.append("These figures come from the lab, a small made-up world. ")
-    if "summary" in (data.spec.report.sections or ["summary"]):
-        text += ["All methods and caveats are in the ", See("Summary"), "."]
-    return text
+        steps.append([f"Try {closing.verdict.model}: its weights are in ", Mono(str(closing.folder)), "."])
+        verdicts = [closing.verdict]
+    elif lost := [verdict.model for verdict in verdicts if verdict.has_lost and not verdict.tuned]:
+        steps.append([f"To bring back what {', '.join(lost)} lost, run ", Mono("refinery repair"), " on the weights."])
+    undecided = [(row, each) for each in verdicts for row in list_rows(each).values() if row.outcome == "undecided"]
+    if any(row.benchmark in each.settings and each.settings[row.benchmark].is_limited for row, each in undecided):
+        steps.append(["To settle what is undecided, ask more items: raise ", Mono("evaluate.limit"), "."])
+    elif undecided and data.spec.evaluate and data.spec.evaluate.skill_items == "few":
+        steps.append(["To settle what is undecided, ask more items: ", Mono("evaluate.skill_items: all"), "."])
+    return [*steps, ["Read more of the answers with ", Mono("refinery view"), "."]]

@@ -94,7 +94,6 @@ def show(comparison: Comparison) -> None:
     for name, method in comparison.methods.items():
         lines = {"domain": method.domain_mean.score, "general": method.general_mean.score}
         lines |= {"general vs base": method.general_mean.vs_base, "recovered": method.general_mean.damage_recovered}
-        lines |= {"vs best domain": method.vs_best_domain}
         for label, e in lines.items():
             print(f"{name:12} {label:16} {e.value:7.3f} [{e.low:.3f}, {e.high:.3f}] n={e.n_items} {e.note}")
 

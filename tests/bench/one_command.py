@@ -90,16 +90,8 @@ def export_release(tree):
 
 def summarise_stages(store):
     """Return the seconds and bytes of the whole run beside its forecasts; {} if it had none."""
-    rows = [row for row in store.run_stages() if row["forecast_seconds"]]
-    for row in rows:  # a stage that had ended by then counts with its forecast
-        row["corrected_seconds"] = row["corrected_seconds"] or row["forecast_seconds"]
-    totals = {
-        "seconds": sum,
-        "forecast_seconds": sum,
-        "corrected_seconds": sum,
-        "peak_bytes": max,
-        "forecast_bytes": max,
-    }
+    rows = [row for row in store.run_stages() if row["forecast_bytes"]]
+    totals = {"seconds": sum, "peak_bytes": max, "forecast_bytes": max}
     return {key: round(total(row[key] for row in rows)) for key, total in totals.items()} if rows else {}
 
 
@@ -235,13 +227,11 @@ def format_forecasts():
         [
             title,
             *(f"{run[key] / 2**30:.1f}" for key in ("forecast_bytes", "peak_bytes")),
-            *(f"{run[key] / 60:.1f}" for key in ("forecast_seconds", "corrected_seconds", "seconds")),
+            f"{run['seconds'] / 60:.1f}",
         ]
         for title, run in runs.items()
     ]
-    return markdown(
-        ["", "GiB announced", "GiB at the peak", "minutes announced", "after the first steps", "taken"], rows
-    )
+    return markdown(["", "GiB announced", "GiB at the peak", "minutes"], rows)
 
 
 def main():

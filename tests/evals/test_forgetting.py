@@ -134,14 +134,6 @@ def test_holm_counts_every_method_and_general_benchmark() -> None:
     assert math.isnan(methods["sft"].domain["clinic"].p_holm)
 
 
-def test_matching_the_best_domain_score_needs_the_whole_interval() -> None:
-    values = {"base": right(0.1), "sft": right(0.90, 3), "near": right(0.89, 3), "far": right(0.5, 3)}
-    methods = compare_panels(Panels([panel("clinic", "domain", **values)], []), baseline="sft", margin=0.05)
-    assert methods.best_domain == "sft"
-    assert {n: m.matches_best_domain for n, m in methods.methods.items()} == {"sft": True, "near": True, "far": False}
-    assert methods.methods["near"].vs_best_domain.p < 0.05 < methods.methods["far"].vs_best_domain.p
-
-
 def test_within_margin_is_a_claim_about_the_lower_end() -> None:
     """No difference found is no proof of none: equal scores on other items, and a margin that 200 items cannot see."""
     rng = np.random.default_rng(0)
@@ -162,7 +154,7 @@ def test_compare_reads_the_store(tmp_path: Path) -> None:
     methods = {"sft": ["sft0", "sft1", "sft2"], "mine": ["mine0", "mine1", "mine2"]}
     found = compare(store, base="base0", methods=methods, baseline="sft", domain=[], general=["facts", "absent"])
     assert found.methods["mine"].general["facts"].vs_baseline.value == pytest.approx(0.2)
-    assert found.methods["mine"].domain_mean is None and found.best_domain == ""
+    assert found.methods["mine"].domain_mean is None
     assert found.notes[0] == "absent left out: neither base nor sft nor mine has a score on it"
 
 
@@ -330,16 +322,6 @@ def test_unpaired_differences_hold_the_truth() -> None:
         change = paired.mean([one], ["mine", "sft"], paired.difference, 0)
         held += change.low <= 0 <= change.high
     assert held / 200 >= 0.92
-
-
-def test_the_least_forgetful_of_the_best_is_named_with_its_lead() -> None:
-    values = {"base": right(0.9), "sft": right(0.5, 3), "near": right(0.79, 3), "mine": right(0.8, 3)}
-    same = {name: right(0.9, 3) for name in ("sft", "near", "mine")} | {"base": right(0.1)}
-    found = compare_panels(Panels([panel("clinic", "domain", **same), panel("facts", **values)], []), baseline="sft")
-    assert found.best_general == "mine"
-    leads = {name: method.vs_best_general for name, method in found.methods.items()}
-    assert leads["mine"].value == 0 and leads["near"].value == pytest.approx(-0.01) and leads["near"].high > 0
-    assert leads["sft"].value == pytest.approx(-0.3) and leads["sft"].high < 0
 
 
 def test_documents_are_clusters_however_few_and_a_benchmarks_own_parts_where_there_are_many() -> None:

@@ -1,6 +1,7 @@
 """What a run checks before its first stage: memory, and the benchmarks' data."""
 
 import json
+import socket
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -218,7 +219,7 @@ def test_a_run_goes_on_in_a_container_that_holds_it_and_on_any_host(monkeypatch,
     monkeypatch.setattr("refinery.pipeline.run.find_machine", lambda: Machine("cpu", gib * GIB, is_limited=is_limited))
     spec, lines = write_spec(train=STEERED, evaluate=SCORED), []
     _check_before(spec, RunContext(Store(spec.store_path), "", Progress(lines.append)), list(STAGES))
-    assert sum("more than" in line for line in lines) == warnings and "from scratch" in lines[-1]
+    assert sum("more than" in line for line in lines) == warnings and lines[-1].endswith("of memory")
 
 
 def test_a_run_that_a_container_would_end_is_refused_before_its_first_stage(monkeypatch) -> None:
@@ -232,13 +233,13 @@ def test_a_run_that_a_container_would_end_is_refused_before_its_first_stage(monk
 @pytest.mark.slow
 def test_each_stages_time_and_peak_stand_beside_the_forecast_and_outlast_a_repeated_command() -> None:
     spec = write_spec(train=STEERED, evaluate=SCORED)
-    assert "at the pace of these steps" in call("run", "spec.yaml").err
+    assert "this takes up to" in call("run", "spec.yaml").err
     stages = {row["stage"]: row for row in Store(spec.store_path).run_stages()}
     assert all(
         row["seconds"] > 0 and row["forecast_bytes"] > GIB and row["peak_bytes"] > GIB / 4 for row in stages.values()
     )
-    assert [name for name, row in sorted(stages.items()) if row["corrected_seconds"] is None] == ["refine"]
     assert call("run", "spec.yaml").code == 0 and stages["train"] in Store(spec.store_path).run_stages()
+    assert call("report", "spec.yaml", "--long", "--format", "md").code == 0
     report = spec.store_path.with_name("report.md").read_text("utf-8")
     (line,) = (line for line in report.splitlines() if line.startswith("| `train`"))
     assert all(format_bytes(stages["train"][key]) in line for key in ("peak_bytes", "forecast_bytes"))
@@ -265,3 +266,42 @@ def test_bfloat16_on_a_cpu_without_it_is_warned_of(monkeypatch, has_it, dtype, w
     spec, lines = write_spec(evaluate={**SCORED, "dtype": dtype}), []
     _check_before(spec, RunContext(Store(spec.store_path), "", Progress(lines.append)), ["evaluate"])
     assert any("has no bfloat16" in line for line in lines) == warns
+
+
+@pytest.mark.parametrize(
+    ("changes", "cure"),
+    [
+        (["train.defaults.report_to=[trackio]"], "pip install trackio, or take it out of `report_to`"),
+        (["report.report_to=[wandb]"], "pip install wandb, or take it out of `report_to`"),
+        (["evaluate.general=[arc_easy]"], "`evaluate.data`"),
+    ],
+)
+def test_doctor_and_the_start_of_a_run_find_what_a_later_stage_would_miss(changes, cure, monkeypatch) -> None:
+    def unreachable(*_, **__):
+        raise ConnectionError("Couldn't reach the Hub")
+
+    spec = write_spec(train=STEERED, evaluate=SCORED)
+    overrides = [word for change in changes for word in ("--set", change)]
+    if "evaluate" in cure:
+        monkeypatch.setattr("datasets.load_dataset", unreachable)
+    for command in ("doctor", "run"):
+        done = call(command, "spec.yaml", *overrides)
+        assert done.code == 2 and cure in " ".join((done.out + done.err).split())
+    assert not Store(spec.store_path).run_stages()
+
+
+def test_a_library_of_a_later_stage_is_missed_at_the_start_unless_that_stage_is_not_run(monkeypatch) -> None:
+    monkeypatch.setattr("refinery.plan.libraries.find_spec", lambda name: None if name == "lm_eval" else name)
+    spec = write_spec(train=STEERED, evaluate=SCORED)
+    done = call("run", "spec.yaml")
+    assert done.code == 2 and "not installed: lm_eval" in done.err and not Store(spec.store_path).run_stages()
+    assert call("run", "spec.yaml", "--stage", "refine").code == 0
+
+
+def test_a_judge_that_is_not_served_yet_is_warned_of() -> None:
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        judge = {"backend": "openai", "model": "m", "base_url": f"http://127.0.0.1:{unused.getsockname()[1]}/v1"}
+        write_spec(train=STEERED, evaluate=SCORED | {"judge": "grader"}, models={"grader": judge})
+        done = call("doctor", "spec.yaml")
+    assert done.code == 0 and "evaluation needs models.grader" in " ".join(done.out.split())

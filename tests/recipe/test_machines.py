@@ -19,8 +19,8 @@ from tests.gpu.twins import GIB, SHAPES, write_shapes
 from tests.models import server as loopback
 from tests.models.test_likelihoods import VLLM, small_vllm  # noqa: F401
 from trainers.memory.check import pending_methods
-from trainers.memory.forecast import forecast_run
 from trainers.memory.inference import choose_inference
+from trainers.memory.peak import forecast_peaks
 
 T4 = Machine("cuda", int(14.74 * GIB), native_bfloat16=False)
 CLINIC = Path(__file__).parents[2] / "specs" / "lab_clinic.jsonl"
@@ -101,7 +101,7 @@ def test_the_forecast_foresees_scoring_in_float32(monkeypatch):
 
     def forecast(*overrides):
         spec = refinery.load_spec("rows.yaml", list(overrides))
-        return forecast_run(spec, pending_methods(spec, None, ["train"]), machine).stages["evaluate"].memory
+        return forecast_peaks(spec, pending_methods(spec, None, ["train"]), machine)["evaluate"]
 
     narrow = forecast("train.defaults.save_dtype=bfloat16")
     assert forecast() == forecast("evaluate.dtype=float32") > narrow + 2 * 1.5e9  # two more bytes a weight
@@ -118,7 +118,7 @@ def test_in_a_container_a_run_announces_no_more_than_the_limit_or_is_refused(mon
         return
     spec = refinery.init("rows.jsonl", model)
     assert (spec.train.methods["sft"].params.lora is not None) == has_lora
-    assert forecast_run(spec, pending_methods(spec, None, ["train"]), machine).memory <= machine.memory
+    assert max(forecast_peaks(spec, pending_methods(spec, None, ["train"]), machine).values()) <= machine.memory
 
 
 @pytest.mark.slow

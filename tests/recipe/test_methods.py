@@ -183,8 +183,8 @@ def test_seeds_go_with_the_recipe_too():
 def test_before_it_starts_a_rewriters_arm_costs_more_than_its_control_and_the_test_says_what_it_detects():
     spec = refinery.init(write_rows("sums.jsonl", worked(200)), write_model(), methods="dart")
     forecast = forecast_arms(spec)
-    sft, dart, prompted = forecast.arms
-    assert sft.work < prompted.work < dart.work and sft.memory == prompted.memory < dart.memory < 24 * GIB
+    sft, dart, prompted = forecast.memory.values()
+    assert sft == prompted < dart < 24 * GIB
     detectable = (2.638 + 0.8416) * math.sqrt(0.25 / 30)  # McNemar's at 5% over six, if a quarter of 30 pairs differ
     assert f"{100 * detectable:.0f} points on the task (30 items)" in list(describe_arms(forecast))[-2]
 

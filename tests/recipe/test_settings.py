@@ -9,18 +9,14 @@ import pytest
 import refinery
 from refinery.models.local.devices import Machine
 from refinery.pipeline.context import RunContext
+from refinery.pipeline.jobs import Cells
 from refinery.pipeline.progress import Progress
-from refinery.pipeline.run import STAGES
-from refinery.pipeline.train import Cells
 from refinery.recipe.external.repair import write_repair_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
 from tests.recipe.test_writing import labelled, worked, write_rows
 from tests.tiny import tiny_model
 from tests.trainers.conftest import make_examples
-from trainers.data import Row
-from trainers.memory import forecast
-from trainers.memory.check import pending_methods
 
 PAGE = (Path(__file__).parents[2] / "docs" / "recipe.md").read_text("utf-8")
 CPU, GPU = (Machine(device, 24 * 2**30) for device in ("cpu", "cuda"))
@@ -55,11 +51,6 @@ def test_the_manuals_table(title, machine, monkeypatch):
     assert all(baseline[key] == recipe[key] for key in shared)
     assert all(repaired[key] == recipe[key] for key in (*holding[1:], "learning_rate"))
     assert repaired["kl_rows"] == (4 if title == "CPU" else 8)
-
-
-def test_a_rows_own_tokens_are_those_after_the_shared_beginning():
-    rows = [Row("a", [1, 2, 3, 9], [4], []), Row("b", [1, 2, 5, 6, 9], [7, 8], [])]
-    assert forecast.count_own_tokens(rows) == (3 + 5) / 2
 
 
 @pytest.mark.slow
@@ -108,31 +99,3 @@ def test_rewritten_epochs_limit_only_rewritten_rows(is_rewritten, epochs, traine
         return Cells(spec, RunContext(Store(spec.store_path), "", Progress())).cell("sft", 0, {}).jobs[0]
 
     assert build_job(f"epochs={epochs}", "rewritten_epochs=2").params == build_job(f"epochs={trained}").params
-
-
-@pytest.mark.slow
-def test_the_forecast_counts_seeds_and_budget_and_needs_a_cpu(monkeypatch):
-    monkeypatch.setattr(forecast, "time_token", lambda model, dtype: 1e-3)
-    refinery.init(write_rows("rows.jsonl", labelled(400)), "lab")
-
-    def foresee(*overrides, machine=CPU):
-        spec = refinery.load_spec("rows.yaml", overrides)
-        return forecast.forecast_run(spec, pending_methods(spec, None, ["train"]), machine)
-
-    one, two, three = (foresee(f"train.seeds={list(range(count))}") for count in (1, 2, 3))
-    assert three.seconds - two.seconds == pytest.approx(two.seconds - one.seconds) and two.seconds > 1.5 * one.seconds
-    short = foresee("train.defaults.max_steps=5")
-    assert short.seconds == short.most_seconds < one.seconds < one.most_seconds
-    assert "budget" in str(one) and "budget" not in str(short) and foresee(machine=GPU) is None
-    early, late = (foresee("train.methods.sft.max_steps=5", f"train.methods.anchored.kl_start={s}") for s in (0, 0.5))
-    assert early.seconds < late.seconds == late.most_seconds < early.most_seconds
-
-
-def test_the_first_steps_correct_what_is_still_to_come():
-    stages = {name: forecast.StageForecast(68, 608 if name == "train" else 68, 1) for name in STAGES}
-    announced = forecast.RunForecast(stages, {"sft": 2.0})
-    steps = [6.0] * (forecast.PACE_STEPS - 1)
-    assert announced.correct("sft", steps) is None and announced.correct("other", [*steps, 6.0]) is None
-    corrected = announced.correct("sft", [*steps, 900.0])  # one step that saved a checkpoint
-    assert [stage.seconds for stage in corrected.stages.values()] == [68, 188, 188, 68]
-    assert corrected.describe_rest().startswith("about 7 min (34 min if")

@@ -68,7 +68,7 @@ BASE = "base" * 8
 
 
 ALLOWED = set(
-    "html head meta title style body a header h1 h2 h3 h4 div p nav ol ul li main section strong code bdi pre table "
+    "html head meta title style body a header h1 h2 h3 h4 div p ol ul li main section strong small code bdi pre table "
     "caption thead tbody tr th td span figure figcaption details summary svg desc defs g path use text clippath rect "
     "pattern em blockquote script button noscript label select option input".split()
 )

@@ -56,7 +56,7 @@ def tables(blocks: Any) -> Iterator[Table]:
 
 
 def test_means_over_specs_are_of_what_was_measured_alike(two: list[Any]) -> None:
-    blocks = across.render(two, report.render, ["summary"])
+    blocks = across.render_shared(two)
     found = {each.name: each for each in tables(blocks) if each.name}
     assert [plain(r[0]) for r in found["all-specs"].rows] == [
         f"{spec} {method}" for spec in ("toy", "other") for method in ("sft_raw", "sft_close", "raft")
@@ -71,14 +71,14 @@ def test_means_over_specs_are_of_what_was_measured_alike(two: list[Any]) -> None
         by_hand = [np.mean([p.values[name].mean() for p in own[: 1 + (benchmark != "toy_sums")]])
                    for benchmark, own in panels.items()]  # fmt: skip
         assert float(plain(rows[name][2]).split("%")[0]) == pytest.approx(100 * np.mean(by_hand), abs=0.51)
-    assert rows["raft"][5] == "6"  # trainings of two specs
+    assert "Seeds per method: 6." in found["pooled"].note  # trainings of two specs
 
 
 @pytest.mark.slow
 def test_two_specs_make_one_page_without_double_ids_or_dead_links(
     two: list[Any], tmp_path: Path, read_page: Any
 ) -> None:
-    paths = report.write_several(two, tmp_path, report.FORMATS)
+    paths = report.write_document(report.compose(two), tmp_path, report.FORMATS)
     page = read_page(paths["html"].read_text("utf-8"))
     page.check_harmless()
     ids = [value for _, key, value in page.attributes if key == "id"]
@@ -96,19 +96,12 @@ def test_two_specs_make_one_page_without_double_ids_or_dead_links(
 @pytest.mark.slow
 def test_of_many_specs_only_the_main_sections_are_shown(two: list[Any]) -> None:
     many = [replace(two[0], spec=two[0].spec.model_copy(update={"name": f"s{i}"})) for i in range(across.FEW + 1)]
-    blocks = across.render(many, report.render, report.default_sections())
+    blocks = across.render_each(many, report.render, report.default_sections())
     shown = [block.text for block in blocks if isinstance(block, Heading) and block.level == 3]
     assert "Summary" in shown and "Provenance" in shown and "References against responses" not in shown
 
 
 def test_without_a_common_method_there_is_no_mean(two: list[Any]) -> None:
     alone = replace(two[1], comparison=replace(two[1].comparison, baseline="raft"))
-    blocks = across.render([two[0], alone], report.render, ["summary"])
+    blocks = across.render_shared([two[0], alone])
     assert "pooled" not in {each.name for each in tables(blocks)}
-
-
-@pytest.mark.slow
-def test_one_spec_alone_is_its_own_report(two: list[Any], tmp_path: Path) -> None:
-    report.write_several(two[:1], tmp_path / "a", ["markdown"])
-    report.write(two[0], tmp_path / "b", ["markdown"])
-    assert (tmp_path / "a" / "report.md").read_bytes() == (tmp_path / "b" / "report.md").read_bytes()

@@ -238,17 +238,15 @@ def test_nothing_is_wider_than_the_window_and_all_can_be_reached_by_keyboard(
                 "[...document.querySelectorAll('.explorer *')].filter(e => e.offsetWidth && "
                 "e.getBoundingClientRect().right > innerWidth + 1 && !e.closest('pre, ol')).map(e => e.tagName)"
             )
-            await reader.press("Tab")
-            first = await reader.run("document.activeElement.className")
             seen = set()
             for _ in range(30):
                 await reader.press("Tab")
                 seen.add(await reader.run("document.activeElement.tagName"))
-            return [wider, explorer, first, seen]
+            return [wider, explorer, seen]
 
-    wider, explorer, first, seen = asyncio.run(read())
+    wider, explorer, seen = asyncio.run(read())
     assert wider <= 0 and explorer == []
-    assert first == "skip" and {"A", "BUTTON"} <= seen
+    assert {"SUMMARY", "BUTTON"} <= seen
 
 
 def hostile_page(path: Path) -> Path:

@@ -55,6 +55,7 @@ def everywhere(text: str) -> list[Block]:
         Figure(text, text, None, table, text),
         Code(text),
         Side([(text, text, text), ("b", text, "")]),
+        Side([(text, text, text), (text, text, text)], is_brief=True),
         Details(text, [Code(text), Paragraph(text)]),
     ]
 

@@ -21,7 +21,7 @@ from refinery.records import Outcome, digest
 from refinery.store.store import Store
 from reports import report
 from reports.blocks import Heading, Table, plain
-from reports.formats.terminal import terminal_table
+from reports.formats import terminal
 from reports.gather.rows import _final, gather
 from reports.sections import funnel, summary
 from tests.reports import conftest as toy_run
@@ -107,7 +107,6 @@ def test_the_comparison_is_what_the_samples_say(text: str, toy: SimpleNamespace)
             close(value, exact, cell)
             assert low <= value <= high
         assert rows[name][3] == "80 / 240"
-    assert [rows[name][4] for name in rows] == ["none", "3", "3", "3"]
     for name in METHODS[1:]:
         base, baseline, own = level["base"][1], level["sft_raw"][1], level[name][1]
         value, low, high = numbers(rows[name][2])
@@ -116,25 +115,8 @@ def test_the_comparison_is_what_the_samples_say(text: str, toy: SimpleNamespace)
     assert rows["sft_raw"][2] == "the baseline"
 
 
-def test_the_verdict_is_what_the_samples_say(text: str, toy: SimpleNamespace) -> None:
-    found = values(toy.store)
-    verdict = text[text.index("## Summary") : text.index("## Gain against loss")]
-    for name in METHODS:
-        line = re.search(rf"^- \*\*{name}\*\* (.*Its general mean changes by.*)$", verdict, re.MULTILINE)[1]
-        shown = re.findall(r"([−+]?[\d.]+)%? \[", line)
-        exact = []
-        for benchmarks in (["toy_domain"], toy.spec.evaluate.general):
-            own = np.mean([found[name, b].mean() for b in benchmarks])
-            exact.append(100 * (own - np.mean([found["base", b].mean() for b in benchmarks])))
-        for cell, value in zip(shown, exact, strict=False):
-            close(numbers(cell)[0], value, cell)
-    assert "**raft** gains" in verdict and "forgets least" in verdict
-    assert re.search(r"\*\*raft\*\* .*It kept the 3 skills tested on average", verdict)
-    assert re.search(r"\*\*sft_raw\*\* .*It lost toy_facts", verdict)
-
-
 def test_changes_and_lost_items_are_what_the_samples_say(text: str, toy: SimpleNamespace) -> None:
-    rows, found = table_after(text, "**Change against the base, per benchmark**"), values(toy.store)
+    rows, found = table_after(text, "## Forgetting per benchmark"), values(toy.store)
     for benchmark in ("toy_domain", *toy.spec.evaluate.general):
         base = found["base", benchmark]
         for name in METHODS:
@@ -240,7 +222,7 @@ def test_hostile_rows_are_shown_and_do_nothing(built: dict[str, Path], read_page
     assert "مرحبا بالعالم" in shown and "\u202e" not in shown
     markdown = built["markdown"].read_text("utf-8")
     outside = re.sub(r"^(`{3,})[a-z]*\n.*?^\1$", "", markdown, flags=re.MULTILINE | re.DOTALL)
-    assert "<script" not in outside and "](http" not in outside
+    assert "<script" not in outside and not re.search(r"(?<!\\)\]\(http", outside)
 
 
 def test_provenance_holds_what_repeats_the_run(toy: SimpleNamespace, data: Any) -> None:
@@ -275,7 +257,7 @@ def flat(blocks: Any) -> str:
 
 
 def test_the_lab_says_what_its_figures_are(text: str, data: Any) -> None:
-    assert "never what a 7B model would score" in text
+    assert text.count("say nothing about a real model") == 2
     assert not replace(data, spec=data.spec.model_copy(update={"model": "org/seven-billion"})).lab
 
 
@@ -387,19 +369,14 @@ def test_sections_are_files_in_the_order_of_the_spec(toy: SimpleNamespace, data:
     assert headings == ["Provenance", "Refinement funnel"]
 
 
-@pytest.mark.parametrize(("name", "intervals"), [("raft", 3), ("raft_with_replay", 3), ("raft_" + "x" * 25, 2)])
-def test_terminal_table_fits_80_columns_without_breaking_an_interval(data: Any, name: str, intervals: int) -> None:
-    from rich.console import Console
-
+@pytest.mark.parametrize("name", ["raft", "raft_with_replay", "raft_" + "x" * 25])
+def test_the_means_fit_80_columns_without_breaking_an_interval(data: Any, name: str) -> None:
     methods = {key: method for key, method in data.comparison.methods.items() if key != "raft"}
     methods[name] = replace(data.comparison.methods["raft"], name=name)
-    console = Console(width=80, record=True, force_terminal=False)
-    console.print(terminal_table(replace(data.comparison, methods=methods)))
-    text = console.export_text()
-    rows = [line.replace("│", " ") for line in text.splitlines() if "%" in line and "[" in line]
-    assert [row.split()[0] for row in rows] == ["base", "sft_raw", "sft_close", name]
-    assert len(re.findall(r"% \[[\d.]+, [\d.]+\]", rows[-1])) == intervals and "85.8% [77." in rows[1]
-    assert "general): 80 / 240. Seeds per method: 3." in " ".join(text.split())
+    lines = terminal.text([summary.tabulate_means(replace(data.comparison, methods=methods))]).splitlines()
+    rows = [line for line in lines if "%" in line]
+    assert len(rows) == 4 and max(map(len, lines)) <= 80 and "85.8% [77." in rows[1]
+    assert len(re.findall(r"% \[[\d.]+, [\d.]+\]", rows[-1])) == 3
 
 
 def test_every_table_row_has_a_cell_for_each_column(data: Any) -> None:
@@ -418,8 +395,10 @@ def test_every_table_row_has_a_cell_for_each_column(data: Any) -> None:
         assert not any("nan" in plain(cell).lower().split() for row in table.rows for cell in row)
 
 
-def test_a_benchmark_on_which_the_base_has_nothing_right_is_named(data) -> None:
+def test_an_own_benchmark_on_which_the_base_has_nothing_right_is_named(data) -> None:
     panel = next(each for each in data.panels if each.kind == "general")
     hopeless = replace(data, panels=[replace(panel, values={name: 0 * v for name, v in panel.values.items()})])
-    assert not summary.nothing_to_lose(data)
-    assert f"The base has no item of {panel.benchmark} right" in summary.nothing_to_lose(hopeless)[0]
+    own = data.spec.evaluate.model_copy(update={"own": {panel.benchmark: None}})
+    spec = data.spec.model_copy(update={"evaluate": own})
+    assert not summary.list_notes(replace(data, spec=spec)) and not summary.list_notes(hopeless)
+    assert f"The base has no item of {panel.benchmark} right" in summary.list_notes(replace(hopeless, spec=spec))[0]

@@ -19,10 +19,8 @@ from refinery.records import Sample, Score, digest
 from refinery.spec.sections import StageSpec
 from refinery.spec.spec import EvaluateSpec, MethodSpec
 from refinery.store.store import Store
-from reports import numbers
 from reports.blocks import Bullets, Explorer, Figure, Heading, Paragraph, Table, plain
 from reports.formats import tables as machine
-from reports.formats import terminal
 from reports.gather.items import PER_BENCHMARK
 from reports.gather.rows import gather
 from reports.numbers import p_value
@@ -38,9 +36,8 @@ from reports.sections import (
     rewriters,
     sensitivity,
     stages,
-    summary,
 )
-from reports.sections.summary import in_plane
+from reports.sections.pareto import in_plane
 from tests.reports import conftest as toy_run
 
 
@@ -58,7 +55,7 @@ def cells(table: Table) -> dict[str, list[str]]:
 def test_a_null_has_what_would_have_been_found_and_the_mean_is_shown_centred(data: Any) -> None:
     """Of a four-way choice a point is worth 4/3 of one between guessing and perfect."""
     blocks = forgetting.render(data)
-    (certain,) = [b for b in blocks if isinstance(b, Table)]
+    _, certain = [b for b in blocks if isinstance(b, Table)]
     shown = {name: row[3] for name, row in cells(certain).items()}
     raft = data.comparison.methods["raft"].general_mean.vs_base
     assert raft.p > 0.05 and shown == {"sft_raw": "", "sft_close": "", "raft": f"{100 * raft.detectable:.1f}"}
@@ -98,7 +95,7 @@ def test_where_none_beats_another_that_is_said(data: Any) -> None:
     measured = in_plane(data.comparison)
     beaten = pareto.dominated(measured)
     level = [m for m in measured if not any(other in beaten[m.name] for other in (n.name for n in measured))]
-    pair = [*level, replace(level[0], name="its_twin")]  # alike, so that neither beats the other
+    pair = [*level, level[0]._replace(name="its_twin")]  # alike, so that neither beats the other
     text = plain(pareto._front(pair).text)
     assert text == f"By their means alone none of {', '.join(m.name for m in pair)} beats another on both sides."
 
@@ -129,82 +126,6 @@ def test_recovery_per_benchmark_is_the_share_of_the_baselines_loss(data: Any) ->
         for cell, benchmark in zip(found[name][1:], data.spec.evaluate.general, strict=True):
             own, base, bad = (panels[benchmark][arm].mean() for arm in (name, "base", "sft_raw"))
             assert float(cell.split("%")[0]) == pytest.approx(100 * (own - bad) / (base - bad), abs=0.51)
-
-
-# ---- the verdict
-
-
-def test_who_lost_more_than_the_baseline_recovers_nothing() -> None:
-    assert summary._recovery(Estimate(-2.4, -4.2, -1.5, 96, 1), "sft") == " It lost more than sft."
-    assert summary._recovery(Estimate(-0.1, -0.5, 0.3, 96, 1), "sft") == " It recovers −10% [−50, 30] of what sft lost."
-
-
-def verdict_of(shares: dict[str, float]) -> list[str]:
-    """Every method equal on the domain; each loses as many of 300 general items as its share says, others each seed."""
-    from evals.compare.forgetting import compare_panels
-    from evals.compare.items import BASE, Panel, Panels
-    from reports.sections.summary import verdict
-
-    items_ = tuple(f"i{n:03d}" for n in range(300))
-    lost = {
-        name: np.stack([np.roll(np.arange(300) >= 300 * share, 30 * (number + seed)) for seed in range(3)]).astype(
-            float
-        )
-        for number, (name, share) in enumerate(shares.items())
-    }
-    domain = {BASE: np.zeros((1, 300)), **{name: np.ones((3, 300)) for name in shares}}
-    panels = [Panel("d", "domain", items_, domain), Panel("g", "general", items_, {BASE: np.ones((1, 300)), **lost})]
-    comparison = compare_panels(Panels(panels, []), baseline="sft")
-    lead, *_ = verdict(comparison, in_plane(comparison))
-    return [plain(text) for text in lead.items]
-
-
-def test_who_forgets_least_is_said_only_where_it_is_known() -> None:
-    apart = verdict_of({"sft": 0.3, "mine": 0.05, "other": 0.2})[1]
-    assert apart.startswith("mine forgets least of those: it loses g (general mean −5.0")
-    close = verdict_of({"sft": 0.3, "mine": 0.05, "other": 0.055, "third": 0.06})[1]
-    assert close.startswith(
-        "mine has the highest general mean of those, and is not significantly ahead of 2 others: it loses g"
-    )
-    assert "ahead of one other" in verdict_of({"sft": 0.3, "mine": 0.05, "other": 0.055})[1]
-
-
-def test_summary_warns_of_a_loss_on_generative_tasks_alone(data: Any) -> None:
-    """Of the toy's benchmarks facts are written here, in which sft_raw lost most; sums are asked as choices that none
-    lost."""
-
-    def asked(panel: Any) -> Any:
-        limit = 256 if panel.benchmark in ("toy_domain", "toy_facts") else None
-        like = replace(panel.like, settings={**panel.like.settings, "max_tokens": limit})
-        kept = panel.values if limit else {arm: 0 * each + panel.values["base"] for arm, each in panel.values.items()}
-        return replace(panel, like=like, values=kept)
-
-    comparison = compare_panels(Panels([asked(panel) for panel in data.panels], []), baseline="sft_raw")
-    assert comparison.written == ("toy_facts",)
-    blocks = summary.render(replace(data, comparison=comparison))
-    (said,) = [plain(b.text) for b in blocks if isinstance(b, Paragraph) and "generative" in plain(b.text)]
-    change = comparison.methods["sft_raw"].general["toy_facts"].vs_base
-    assert said.startswith("The loss shows on generative tasks, not on multiple choice: sft_raw −")
-    assert f"sft_raw {numbers.points(change.value)} points on generative tasks, 0.0 on multiple choice" in said
-    beside = blocks[2]
-    assert [column.title for column in beside.columns][1:] == [
-        "General mean of 3", "Multiple choice (2)", "Generative (1)"
-    ]  # fmt: skip
-    assert not terminal.apart(data.comparison)
-
-
-def test_what_did_not_fit_the_context_is_a_caution(data: Any) -> None:
-    settings = {"prompts_cut": 20, "max_tokens": 256, "own_max_tokens": 1280}
-    (facts, *rest) = (replace(p, like=replace(p.like, settings={**p.like.settings, **own}))
-                      for p, own in zip(data.panels, (settings, {"prompts_cut": 0}, {}, {}), strict=True))  # fmt: skip
-    blocks = summary.render(replace(data, panels=[facts, *rest]))
-    said = [plain(b.text) for b in blocks if isinstance(b, Paragraph) and b.kind == "warning"]
-    assert f"Prompts were truncated on the left to fit the model’s context: {facts.benchmark} 20 (25%)." in said
-    assert [
-        line for line in said if f"limits were lowered to fit the model’s context: {facts.benchmark} 256 of" in line
-    ]
-    assert sum("to fit the" in line for line in said) == 2
-    assert not any("to fit the" in plain(b.text) for b in summary.render(data) if isinstance(b, Paragraph))
 
 
 # ---- items

@@ -42,7 +42,6 @@ def test_a_share_has_its_interval_and_no_more_decimals_than_it_bears() -> None:
 def test_ends_where_nothing_can_be_are_cut() -> None:
     assert table.score_interval(estimate(0.955, 0.901, 1.008)) == "95.5% [90.1, 100.0]"
     assert table.points_interval(estimate(0.955, 0.901, 1.008)) == "+95.5 [+90.1, +100.0]"
-    assert table.amount(estimate(-0.955, -1.008, -0.901)) == "95.5 [90.1, 100.0]"
     assert table.ratio_interval(estimate(1.04, 0.97, 1.1)) == "104.0% [97.0, 110.0]"
 
 
@@ -51,13 +50,7 @@ def test_a_change_has_a_true_minus_sign_and_a_plus() -> None:
     assert table.points_interval(estimate(0.012, -0.001, 0.025)) == "+1.2 [−0.1, +2.5]"
 
 
-def test_the_size_of_a_change_turns_its_interval_around() -> None:
-    assert table.amount(estimate(-0.068, -0.091, -0.045)) == "6.8 [4.5, 9.1]"
-    assert table.amount(estimate(0.068, 0.045, 0.091)) == "6.8 [4.5, 9.1]"
-    assert table.amount(estimate(-0.01, -0.03, 0.01)) == "1.0 [−1.0, 3.0]"
-
-
-@pytest.mark.parametrize("write", [table.score_interval, table.points_interval, table.amount])
+@pytest.mark.parametrize("write", [table.score_interval, table.points_interval])
 def test_what_is_not_known_is_said_in_words(write) -> None:
     assert write(estimate(NAN)) == write(estimate(None, None, None)) == "not estimable"
     assert write(estimate(0.5)).endswith("(no interval)")

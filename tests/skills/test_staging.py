@@ -17,8 +17,8 @@ from evals.compare.verdict import judge_model
 from evals.harness.parts import FIRST_ITEMS
 from evals.skills import SKILLS, STAGED_ITEMS, STAGED_ONLY
 from reports.blocks import plain
-from reports.formats.terminal import comparison_table
-from reports.verdict_table import tabulate_verdict
+from reports.sections.summary import tabulate_means
+from reports.verdict_table import tabulate_methods, tabulate_verdict
 
 RATES = {
     "skills_everyday": (0.51, 0.187),
@@ -175,7 +175,9 @@ def test_models_that_stopped_at_different_stages_are_compared_on_the_same_items(
     table = tabulate_verdict(comparison.verdicts["model"], comparison.verdicts["sft"])
     control = f"{100 * base[:24].mean():.0f}→{sft[:24].mean():.0%}"
     assert table.rows[5][:5] == ["maths", "160", f"{base.mean():.0%}", control, f"{model.mean():.0%}"]
-    summary = [(plain(row[0]), row[-2]) for row in comparison_table(comparison).rows]
+    _, on_base, on_sft, _ = map(plain, tabulate_methods(list(comparison.verdicts.values())).rows[5])
+    assert on_base == f"{base.mean():.0%}" and on_sft.startswith(control)
+    summary = [(plain(row[0]), row[-1]) for row in tabulate_means(comparison).rows]
     assert summary == [("base", "– / 216"), ("sft", "– / 216"), ("base", "– / 576"), ("model", "– / 576")]
 
 

@@ -11,8 +11,6 @@ from evals.compare.verdict import judge_model
 from refinery.errors import UserError
 from refinery.records import Score
 from reports import sentences
-from reports.blocks import plain
-from reports.sections import summary
 from reports.verdict_table import tabulate_verdict
 
 
@@ -41,7 +39,7 @@ SAME = (100, 80)
     ("skills", "outcomes", "overall", "words"),
     [
         ([SAME], ["kept"], "kept", "It kept s0 (80% to 80%); no other skill"),
-        ([(20, 15)], ["undecided"], "undecided", "may have kept s0 (75% to 75%), but a loss of 14 points"),
+        ([(20, 15)], ["undecided"], "undecided", "scored about the same on s0 (75% to 75%), but a loss of 14 points"),
         ([(78, 41, 10, 7)], ["undecided"], "undecided", "It may have lost up to 15 points of s0"),
         ([(100, 80, 22)], ["lost"], "lost", "It lost s0 (80% to 58%)."),
         ([(100, 80, 22), *[SAME] * 4], ["lost", *["kept"] * 4], "lost", "It lost s0 (80% to 58%)."),
@@ -111,7 +109,7 @@ def test_the_sides_of_refusals_are_judged_apart():
     like = Score("c", "refusals", "right", 0.5, 0, 1, 120, "f", settings={"parts": True})
     verdict = judge_model(Panels([Panel("refusals", "general", items, refuses_all, like=like)], []), "model")
     assert verdict.refusals == {"safe": 1.0, "unsafe": 1.0}
-    assert "It lost answering safe prompts (100% to 0%). It refuses 100.0 points more" in sentences.describe_model(
+    assert "It lost answering safe prompts (100% to 0%). model refuses 100.0 points more" in sentences.describe_model(
         verdict
     )
 
@@ -268,24 +266,26 @@ def test_a_cosine_is_not_averaged_with_an_accuracy():
     ]
 
 
-def test_the_summary_begins_with_the_delivered_model():
+def test_what_the_baseline_lost_is_told():
     rows = panel("rows", first(0), first(70), "domain", others={"sft": first(95)})
     skill = panel("s0", first(80), first(80), others={"sft": first(20)})
     comparison = compare_panels(Panels([rows, skill], []), baseline="sft")
-    opening, _ = summary.verdict(comparison, summary.in_plane(comparison), "model")
-    assert comparison.best_general == "sft" and plain(opening.items[0]).startswith(
-        "model, the delivered model, gains 70"
-    )
     assert sentences.describe_control(comparison.verdicts["sft"]) == "sft lost s0 (80% to 20%)."
 
 
-def test_the_summary_does_not_call_the_commonest_answer_a_gain():
+def test_the_page_does_not_call_the_commonest_answer_a_gain():
     rows = panel("rows", first(0), first(85), "domain", targets=LOPSIDED, others={"other": first(85)})
     skill = panel("s0", first(80), first(80), others={"other": first(80)})
     comparison = compare_panels(Panels([rows, skill], []), baseline="other")
-    opening, details = summary.verdict(comparison, summary.in_plane(comparison))
-    said = " ".join(map(plain, [*opening.items, *details.blocks[0].items]))
-    assert said.startswith("No method shows a gain") and "commonest answer" in said and " gains " not in said
+    verdicts = list(comparison.verdicts.values())
+    for said in (sentences.describe_briefly(verdicts[0]), sentences.group_outcomes(verdicts)[0]):
+        assert "commonest answer" in said and "learnt" not in said
+
+
+def test_a_score_that_rose_is_said_to_have_risen():
+    rose = panel("s0", np.arange(100) % 5 < 3, np.arange(100) >= 38)
+    said = sentences.describe_skills(judge_model(Panels([rose], []), "model"))
+    assert said.startswith("It scored higher on s0 (60% to 62%), but a loss of ")
 
 
 @pytest.mark.parametrize(

@@ -1,10 +1,7 @@
 """What is seen of a training while it goes on: tokens, probes, trackers, and why it stopped."""
 
 import json
-import os
-import sys
 from pathlib import Path
-from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import pytest
@@ -20,7 +17,6 @@ from trainers.data import order, prepare
 from trainers.job import directory, fingerprint
 from trainers.sft.trainer import SupervisedTrainer
 from trainers.train import Stopped, train
-from trainers.watch.trackers import tracked
 
 GENERAL = [Example(f"g{i}", [{"role": "user", "content": f"say {w}"}], w, w) for i, w in enumerate(("apple", "bread"))]
 
@@ -81,60 +77,6 @@ def test_probes_change_nothing_and_measure_the_divergence(job: JobMaker, tmp_pat
 def test_a_tracker_that_is_not_installed_is_said_before_anything_is_trained(job: JobMaker) -> None:
     with pytest.raises(UserError, match="report_to: trackio is not installed: pip install trackio"):
         train(job("sft", report_to=["trackio"]))
-
-
-def test_a_tracker_gets_every_step(job: JobMaker, monkeypatch: pytest.MonkeyPatch) -> None:
-    """With a stand-in for the tensorboard package; the callback in between is transformers' own."""
-    from importlib.machinery import ModuleSpec
-
-    written: list[tuple[str, int]] = []
-    folders: list[str] = []
-
-    class SummaryWriter:
-        def __init__(self, log_dir: str):
-            folders.append(log_dir)
-
-        def add_scalar(self, name: str, value: float, step: int) -> None:
-            written.append((name, step))
-
-        def add_text(self, *_: Any) -> None: ...
-        def add_hparams(self, *_: Any, **__: Any) -> None: ...
-        def flush(self) -> None: ...
-        def close(self) -> None: ...
-
-    for name in ("tensorboard", "tensorboardX"):
-        module = ModuleType(name)
-        module.__spec__ = ModuleSpec(name, None)
-        module.SummaryWriter = SummaryWriter  # type: ignore[attr-defined]
-        monkeypatch.setitem(sys.modules, name, module)
-    from transformers.integrations import integration_utils
-
-    monkeypatch.setattr(integration_utils, "is_tensorboard_available", lambda: True)
-    monkeypatch.setitem(sys.modules, "torch.utils.tensorboard", sys.modules["tensorboardX"])
-    one = job("sft", report_to=["tensorboard"])
-    folder = train(one)
-    assert [step for name, step in written if name == "train/loss"] == [1, 2, 3]
-    assert folders == [str(folder / "tensorboard")]
-    assert folder.name == fingerprint(job("sft"))
-
-
-def test_a_run_of_weights_and_biases_needs_no_login_and_ends_with_its_training(
-    job: JobMaker, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    modes: list[str | None] = []
-    wandb = SimpleNamespace(finish=lambda: modes.append(os.environ.get("WANDB_MODE")))
-    monkeypatch.setitem(sys.modules, "wandb", wandb)
-    monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
-    for name in ("WANDB_MODE", "WANDB_API_KEY"):
-        monkeypatch.delenv(name, raising=False)
-    one = job("sft", report_to=["wandb"])
-    with pytest.raises(ZeroDivisionError), tracked(one.params.report_to, tmp_path):
-        1 / 0  # noqa: B018
-    assert "WANDB_MODE" not in os.environ
-    (tmp_path / "netrc").write_text("machine api.wandb.ai login user password key\n")
-    with tracked(one.params.report_to, tmp_path):
-        pass
-    assert modes == ["offline", None]
 
 
 def broken(monkeypatch: pytest.MonkeyPatch, change: Any) -> None:

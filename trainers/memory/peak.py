@@ -1,7 +1,9 @@
 """The most memory that each stage of a run holds on a CPU. Loads no weights.
 
 It adds to the estimates that settings are fitted by (fitting.py, inference.py) exactly the headroom that they are
-fitted with. Beyond those it counts what no setting changes: another writer, merging, and the report's encoders.
+fitted with. Beyond those it counts what no setting changes: another writer, merging, and the report's encoders. The
+run gives freed memory back before it gets there (refinery/models/local/resident.py). A run without a forecast is held
+to a container's limit by check.py.
 """
 
 from collections.abc import Sequence
@@ -16,16 +18,20 @@ from refinery.models.local.dimensions import USUAL_TOKENS
 from refinery.models.local.entailment import DEFAULT as CROSS_ENCODER
 from refinery.params import marked
 from refinery.spec.spec import Spec
-from trainers.memory.check import Pending
+from trainers.memory.check import Pending, Samples
 from trainers.memory.fitting import Workload, add_headroom, choose_settings
 from trainers.memory.host import estimate_host
 from trainers.memory.inference import estimate_generation, may_score_in_float32
 
 
-def estimate_peaks(
-    spec: Spec, pending: Sequence[Pending], workloads: Sequence[Workload], machine: Machine
-) -> dict[str, int]:
-    """Return bytes by stage. `workloads`: of `pending`, at least one."""
+def forecast_peaks(spec: Spec, pending: Sequence[Pending], machine: Machine) -> dict[str, int]:
+    """Return bytes by stage; {} unless the spec is of the kind that `run ROWS` and `repair` write. Raises UserError if
+    its model or rows cannot be read."""
+    is_written = all(each.params.is_steered for each in pending)
+    if not (is_written and machine.device == "cpu" and spec.source and spec.train) or spec.matrix:
+        return {}
+    if not (workloads := list(filter(None, map(Samples(spec).workload, pending)))):
+        return {}
     model, settings = workloads[0].model, spec.evaluate
     tokens = _count_longest(workloads[0], settings.max_tokens if settings else 0)
     rows, dtype = (settings.batch_size, settings.dtype) if settings else (1, "auto")

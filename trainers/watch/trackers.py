@@ -1,49 +1,169 @@
-"""Run trackers (tensorboard, wandb, mlflow, trackio), through transformers' own callbacks; none unless they are named.
+"""Run trackers (tensorboard, wandb, mlflow, trackio); none unless they are named.
 
-Storage and access are configured in the tracker itself (WANDB_PROJECT, MLFLOW_TRACKING_URI, ...). TensorBoard's files
-go to `tensorboard/` in the checkpoint's folder. Without a login, Weights & Biases runs offline so that it does not
-prompt for one; `wandb sync` uploads its local folder.
+A checkpoint has one run in each. Transformers' own callbacks log its training curve there, and `send_results` later
+adds its scores and the report. A tracker that fails is noted and left alone, since the store has every result.
+
+Storage and access are configured in the tracker itself (WANDB_PROJECT, MLFLOW_TRACKING_URI, ...). Without a login,
+Weights & Biases runs offline so that it does not prompt for one; `wandb sync` uploads its local folder.
 """
 
-import contextlib
 import importlib.util
 import os
-import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from refinery.errors import UserError
+from refinery.errors import UserError, one_line
+from refinery.errors.secrets import mask_secrets
+
+PROJECT = "refinery"
+"""In Trackio."""
+Say = Callable[[str], None]
 
 
-def tracking(wanted: Sequence[str], run_name: str) -> dict[str, Any]:
+@dataclass(frozen=True)
+class Results:
+    scores: Mapping[str, float]
+    step: int
+    """The last one of the training curve."""
+    markdown: Path
+    html: Path
+
+
+def locate_run(weights_folder: Path, name: str, seed: int, checkpoint: str) -> Path:
+    """Return the folder that has the run's name, TensorBoard's files and the run's id in Weights & Biases. Methods
+    that share a checkpoint share the run of the first."""
+    parent, suffix = weights_folder.parent / "trackers", checkpoint[:8]
+    return next(parent.glob(f"*-{suffix}"), parent / f"{name}-seed{seed}-{suffix}")
+
+
+def list_missing(wanted: Sequence[str]) -> list[str]:
+    return [name for name in wanted if importlib.util.find_spec(name) is None]
+
+
+def tracking(wanted: Sequence[str], run: Path) -> dict[str, Any]:
     """Return arguments for transformers.TrainingArguments. Raises UserError if a tracker is not installed."""
+    for name in list_missing(wanted):
+        raise UserError(f"report_to: {name} is not installed: pip install {name}")
+    return {"report_to": list(wanted), **({"run_name": run.name, "project": PROJECT} if wanted else {})}
+
+
+@contextmanager
+def tracked(wanted: Sequence[str], run: Path, say: Say) -> Iterator[None]:
+    """Keep each tracker's run open around a training, whose callbacks then log into it."""
+    opened: dict[str, ExitStack] = {}
     for name in wanted:
-        if importlib.util.find_spec(name) is None:
-            raise UserError(f"report_to: {name} is not installed: pip install {name}")
-    return {"report_to": list(wanted), **({"run_name": run_name, "project": "refinery"} if wanted else {})}
-
-
-@contextlib.contextmanager
-def tracked(wanted: Sequence[str], folder: Path) -> Iterator[None]:
-    """Wrap one training run: set the trackers' environment variables unless they are set already, and end their runs
-    afterwards so that the next training run starts new ones. Transformers leaves the Weights & Biases run open, and
-    MLflow's if training fails."""
-    ours = {}
-    if "tensorboard" in wanted:
-        ours["TENSORBOARD_LOGGING_DIR"] = str(folder / "tensorboard")
-    if "wandb" in wanted and not _logged_in():
-        ours["WANDB_MODE"] = "offline"
-    ours = {key: value for key, value in ours.items() if key not in os.environ}
-    os.environ.update(ours)
+        with _noting_failure(name, say):
+            stack = opened[name] = ExitStack()
+            stack.enter_context(_open(name, run))
     try:
         yield
     finally:
-        for name, end in (("wandb", "finish"), ("mlflow", "end_run")):
-            if name in wanted and name in sys.modules:
-                getattr(sys.modules[name], end)()
-        for key in ours:
-            del os.environ[key]
+        for name, stack in opened.items():
+            with _noting_failure(name, say):
+                stack.close()
+
+
+def guard_callbacks(trainer: Any, wanted: Sequence[str], say: Say) -> None:
+    """Let the training go on when a tracker's callback raises."""
+    from transformers.integrations.integration_utils import INTEGRATION_TO_CALLBACK
+
+    callbacks = trainer.callback_handler.callbacks
+    for name in wanted:
+        for index, callback in enumerate(callbacks):
+            if isinstance(callback, INTEGRATION_TO_CALLBACK[name]):
+                callbacks[index] = _Guarded(name, callback, say)
+
+
+class _Guarded:
+    """Passes the trainer's events on until one fails."""
+
+    def __init__(self, name: str, callback: Any, say: Say):
+        self._name, self._callback, self._say = name, callback, say
+        self._has_failed = False
+
+    def __getattr__(self, event: str) -> Callable[..., None]:
+        if not event.startswith("on_"):
+            raise AttributeError(event)
+
+        def pass_on(*args: Any, **options: Any) -> None:
+            if self._has_failed:
+                return
+            self._has_failed = True
+            with _noting_failure(self._name, self._say):
+                getattr(self._callback, event)(*args, **options)
+                self._has_failed = False
+
+        return pass_on
+
+
+def send_results(tracker: str, run: Path, results: Results, say: Say) -> None:
+    with _noting_failure(tracker, say), _open(tracker, run) as client:
+        SENDERS[tracker](client, results)
+
+
+@contextmanager
+def _noting_failure(tracker: str, say: Say) -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:  # each client has errors of its own
+        say(f"warning: report_to: {tracker} failed ({mask_secrets(one_line(error))}); the store has every result")
+
+
+# ---- each tracker
+
+
+def _open(tracker: str, run: Path) -> AbstractContextManager[Any]:
+    """Start the run, or go on with it."""
+    run.mkdir(parents=True, exist_ok=True)
+    return OPENERS[tracker](run)
+
+
+@contextmanager
+def _open_tensorboard(run: Path) -> Iterator[Path]:
+    """TensorBoard calls a run by its folder, and transformers' callback reads that from the environment."""
+    variable = "TENSORBOARD_LOGGING_DIR"
+    before = os.environ.get(variable)
+    folder = Path(before).expanduser() / run.name if before else run
+    os.environ[variable] = str(folder)
+    try:
+        yield folder
+    finally:
+        del os.environ[variable]
+        if before is not None:
+            os.environ[variable] = before
+
+
+def _send_to_tensorboard(folder: Path, results: Results) -> None:
+    from torch.utils.tensorboard import SummaryWriter
+
+    with SummaryWriter(folder) as writer:
+        for name, value in results.scores.items():
+            writer.add_scalar(name, value, results.step)
+        writer.add_text("report", results.markdown.read_text("utf-8"), results.step)
+
+
+@contextmanager
+def _open_wandb(run: Path) -> Iterator[Any]:
+    import wandb
+
+    id_file = run / "wandb-id.txt"
+    is_offline = "WANDB_MODE" not in os.environ and not _logged_in()
+    opened = wandb.init(
+        project=os.environ.get("WANDB_PROJECT", "huggingface"),  # the default of transformers' callback
+        name=run.name,
+        id=id_file.read_text("utf-8") if id_file.exists() else None,
+        resume="allow" if id_file.exists() else None,
+        mode="offline" if is_offline else None,
+        settings=wandb.Settings(quiet=True),
+    )
+    try:
+        id_file.write_text(opened.id, "utf-8")
+        yield opened
+    finally:
+        opened.finish()
 
 
 def _logged_in() -> bool:
@@ -52,3 +172,59 @@ def _logged_in() -> bool:
 
     server = os.environ.get("WANDB_BASE_URL", "https://api.wandb.ai")
     return "WANDB_API_KEY" in os.environ or get_netrc_auth(server) is not None
+
+
+def _send_to_wandb(opened: Any, results: Results) -> None:
+    import wandb
+
+    opened.summary.update({**results.scores, "report": wandb.Html(results.html.read_text("utf-8"), inject=False)})
+
+
+@contextmanager
+def _open_mlflow(run: Path) -> Iterator[Any]:
+    import mlflow
+
+    if experiment := os.environ.get("MLFLOW_EXPERIMENT_NAME"):
+        mlflow.set_experiment(experiment)
+    tag = {"refinery.checkpoint": run.name.rpartition("-")[2]}
+    query = f"tags.`refinery.checkpoint` = '{tag['refinery.checkpoint']}'"
+    earlier = mlflow.search_runs(filter_string=query, output_format="list")
+    run_id = earlier[0].info.run_id if earlier else None
+    with mlflow.start_run(run_id, run_name=run.name, tags=tag, nested=mlflow.active_run() is not None):
+        yield mlflow
+
+
+def _send_to_mlflow(mlflow: Any, results: Results) -> None:
+    mlflow.log_metrics(dict(results.scores), step=results.step)
+    for file in (results.html, results.markdown):
+        mlflow.log_artifact(str(file))
+
+
+@contextmanager
+def _open_trackio(run: Path) -> Iterator[Any]:
+    """Its callback and `_send_to_trackio` each resume the run by its name."""
+    yield run.name
+
+
+def _send_to_trackio(name: str, results: Results) -> None:
+    import trackio
+
+    trackio.init(project=PROJECT, name=name, resume="allow", embed=False)
+    try:
+        trackio.log({**results.scores, "report": trackio.Markdown(results.markdown.read_text("utf-8"))})
+    finally:
+        trackio.finish()
+
+
+OPENERS: dict[str, Callable[[Path], AbstractContextManager[Any]]] = {
+    "tensorboard": _open_tensorboard,
+    "wandb": _open_wandb,
+    "mlflow": _open_mlflow,
+    "trackio": _open_trackio,
+}
+SENDERS: dict[str, Callable[[Any, Results], None]] = {
+    "tensorboard": _send_to_tensorboard,
+    "wandb": _send_to_wandb,
+    "mlflow": _send_to_mlflow,
+    "trackio": _send_to_trackio,
+}
