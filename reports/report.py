@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from evals.compare.comparable import judge
-from refinery.outputs import refuse_foreign, write_output
+from refinery.files.outputs import refuse_foreign, write_output
 from refinery.records import as_json
 from refinery.spec import catalog
 from refinery.spec.spec import Spec

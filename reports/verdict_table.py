@@ -111,7 +111,7 @@ def tabulate_methods(verdicts: Sequence[ModelVerdict]) -> Table:
     has_arrows = False
     for key, (shown, source) in longest.items():
         setting = source.settings.get(shown.benchmark)
-        base = _show_score(format_score(shown.result, shown.result.before), setting and setting.cut_before)
+        base = _show_score(format_score(shown.result, shown.result.before), setting.cut_before if setting else 0)
         grid.append([_describe_benchmark(shown, setting), base])
         for verdict, rows in zip(verdicts, rows_by_model, strict=True):
             grid[-1].append(_describe_result(rows[key], shown, verdict) if key in rows else "not compared")
@@ -142,15 +142,15 @@ def _describe_result(row: Row, shown: Row, verdict: ModelVerdict) -> list[Span]:
     setting = verdict.settings.get(row.benchmark)
     change = numbers.units_interval(row.change) if row.is_loss else numbers.brief_change(row.change)
     return [
-        *_show_score(_format_score(row, shown), setting and setting.cut_after),
+        *_show_score(_format_score(row, shown), setting.cut_after if setting else 0),
         " ",
         Aside(change),
         f" {row.outcome}",
     ]
 
 
-def _show_score(score: str, cut_share: float | None) -> list[Span]:
-    cut = describe_cut(cut_share or 0)
+def _show_score(score: str, cut_share: float) -> list[Span]:
+    cut = describe_cut(cut_share)
     return [Strong(score), " ", Aside(f"({cut})")] if cut else [Strong(score)]
 
 

@@ -18,8 +18,7 @@ ALLOWED = {
     "no Python that everybody may run": "Python may be installed in root's home",
     "needs an x86 CPU": "oneDNN's kernels exist only there",
     "needs a CPU with bfloat16": "many have none",
-    "needs Linux": "transparent huge pages are an option of its kernel",
-    "only glibc's malloc is set": "other C libraries have no such settings",
+    "only glibc's heap is trimmed": "other C libraries have no such call",
     "no pdflatex": "TeX is too large to install for one test",
 }
 """Maps the start of a skip's reason to why CI may pass without the test."""

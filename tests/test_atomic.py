@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from refinery.atomic import writing_atomically
+from refinery.files.atomic import writing_atomically
 
 
 @pytest.mark.parametrize("concurrent", [False, True])

@@ -18,7 +18,7 @@ from refinery.versions import DISTRIBUTION, EXTRAS, versions
 ROOT = Path(__file__).parent.parent
 PACKAGES = ("refinery", "trainers", "evals", "reports")
 ORDER = (
-    "records errors outputs templates params versions lab text",
+    "records errors files templates params versions lab text",
     "anchors store",
     "data models",
     "checks",

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from refinery.errors import UserError
-from refinery.outputs import refuse_foreign, remove_output, replacing, write_output
+from refinery.files.outputs import refuse_foreign, remove_output, replacing, write_output
 from tests.cli_tools import call
 from tests.models.server import serve
 

@@ -184,7 +184,7 @@ def test_what_a_plugin_masks_is_in_no_export_or_report() -> None:
     plugin = ("--plugin", "count_words.py")
     assert call(*REFINE, *plugin).code == 0
     assert "are left out" in call("export", "spec.yaml", "counted", *plugin, "--to", "all.jsonl").err
-    assert call("report", "spec.yaml", *plugin).code == 0
+    assert call("report", "spec.yaml", "--long", *plugin).code == 0
     for text in map(Path.read_text, (Path("all.jsonl"), Path("runs/spec/report.md"))):
         assert "name" in text and "Ottilie" not in text
 

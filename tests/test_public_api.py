@@ -23,7 +23,7 @@ SURFACE = {
         load_plugin(path) load_spec(path,overrides=(),*,files=True) open_store(path) plan(spec)
         refine(rows,model,**options)
         repair(tuned,base,*,rows=None,out=None,progress=None,**options)
-        report(specs,out=None,formats=(),*,measuring=None)
+        report(specs,out=None,formats=(),*,long=False,measuring=None)
         run(spec,stages=(),progress=None,*,on='',processes=None) verdict(store,method='') view(*what,port=0)
         write_anchors(model,to,*,replay=False,count=None,overrides=(),progress=None)
     """,

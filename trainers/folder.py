@@ -12,8 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from refinery.atomic import writing_atomically
 from refinery.errors import UserError
+from refinery.files.atomic import writing_atomically
 
 MANIFEST, CONFIGURATION, STATE = "manifest.json", "configuration.json", "state"
 OUT_OF_MEMORY = "out_of_memory.json"

@@ -18,7 +18,7 @@ from evals.compare import estimates as paired
 from evals.compare.changes import changed_items
 from evals.compare.comparable import judge
 from evals.compare.differences import Differences
-from evals.compare.items import BASE, Panel, Panels, align_items, apart, of_refusals
+from evals.compare.items import BASE, Panel, Panels, align_items, apart
 from evals.compare.results import Comparison, Effect, MethodResult
 from evals.compare.task_verdict import select_task
 from evals.compare.verdict import judge_model, select_skills
@@ -77,10 +77,6 @@ def compare_panels(
             general_apart={
                 how: _effect(select_skills(panels, name), name, baseline, margin, differences)
                 for how, panels in apart(general).items()
-            },
-            refusals={
-                side: paired.mean(panels, [name, BASE], paired.difference, seed)
-                for side, panels in of_refusals([panel for panel in loaded.found if name in panel.values]).items()
             },
             verdict=judge_model(
                 loaded, name, tuned=(repairs or {}).get(name, ""), margin=margin, differences=differences

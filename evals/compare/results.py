@@ -74,9 +74,6 @@ class MethodResult:
     underweighted. None if a benchmark's chance is not known or all are 0."""
     general_apart: Mapping[str, Effect] = field(default_factory=dict)
     """The general mean of "ranked" choices and of "written" answers, where there are benchmarks of both kinds."""
-    refusals: Mapping[str, Estimate] = field(default_factory=dict)
-    """Method minus base, if refusals were measured: the share of "safe" prompts answered and of "unsafe" ones
-    refused."""
     verdict: ModelVerdict | None = None
     """Against the base; None only in a result that was built by hand."""
 

@@ -9,8 +9,8 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from refinery.atomic import writing_atomically
-from refinery.outputs import cache_folder
+from refinery.files.atomic import writing_atomically
+from refinery.files.outputs import cache_folder
 
 
 def restore_answers(saved: Path) -> None:

@@ -21,8 +21,8 @@ from refinery.anchors.divergence import group_pairs, in_mode, predict_answers, s
 from refinery.anchors.file import Pair, load_anchors
 from refinery.anchors.projection import Bases, measure_directions, project_away
 from refinery.anchors.unfused import calling_layers
-from refinery.atomic import writing_atomically
 from refinery.errors import UserError
+from refinery.files.atomic import writing_atomically
 
 INITIAL = Path("_anchors", "initial.safetensors")
 """In `output_dir`. The Trainer does not push a folder whose name begins with an underscore."""

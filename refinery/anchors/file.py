@@ -53,7 +53,7 @@ def digest_tokens(tokenizer: Any, pairs: Sequence[Pair]) -> str:
 def save_anchors(path: Path, model: str, tokenizer: Any, anchors: Sequence[Pair], held_out: Sequence[Pair]) -> None:
     """Write the file whole or not at all."""
     content = {"format": FORMAT, "model": model, "tokens_digest": digest_tokens(tokenizer, [*anchors, *held_out])}
-    from refinery.outputs import write_output  # it needs orjson, and a trainer that reads anchors may lack that
+    from refinery.files.outputs import write_output  # it needs orjson, and a trainer that reads anchors may lack that
 
     try:
         write_output(path, json.dumps({**content, "anchors": anchors, "held_out": held_out}) + "\n")

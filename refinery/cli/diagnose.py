@@ -25,8 +25,8 @@ from refinery.diagnostics import REFINED_ONLY, TITLES, all_families, describe_sc
 from refinery.diagnostics._groups import Grouping
 from refinery.diagnostics._rows import RowMeasures
 from refinery.errors import UserError, check_known
+from refinery.files.outputs import refuse_foreign
 from refinery.graph.points import PointSteps, choose_point, have_same_rows, read_points
-from refinery.outputs import refuse_foreign
 from refinery.pipeline import stored_spec
 from refinery.pipeline.diagnose import Diagnosis, Measured, headline_pair
 from refinery.store.store import Store

@@ -16,9 +16,9 @@ from refinery.cli.printing import add, console, table
 from refinery.cli.progress import Display
 from refinery.errors import UserError
 from refinery.errors.secrets import mask_secrets
+from refinery.files.outputs import write_output
 from refinery.graph.stored_run import record_run
 from refinery.models.weights import folder, is_adapter
-from refinery.outputs import write_output
 from refinery.spec.sections import EvaluateSpec
 from refinery.spec.spec import Spec
 from refinery.store.store import Store

@@ -21,10 +21,10 @@ from refinery.diagnostics._judging import Item, Sheet, differing, items
 from refinery.diagnostics._judging import judge as ask_judge
 from refinery.diagnostics._pairs import read_pairs
 from refinery.errors import UserError, check_known
+from refinery.files.outputs import refuse_foreign, write_output
 from refinery.models import event_loop
 from refinery.models.services import Services
 from refinery.ops._context import Context
-from refinery.outputs import refuse_foreign, write_output
 from refinery.pipeline.diagnose import Diagnosis
 from refinery.pipeline.view import seen
 from refinery.records import format_conversation

@@ -10,7 +10,7 @@ from refinery.cli.printing import echo
 from refinery.cli.progress import Display
 from refinery.data.export import push as upload
 from refinery.errors import UserError, did_you_mean
-from refinery.outputs import write_output
+from refinery.files.outputs import write_output
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.report import Report, gathered, known_formats
 from refinery.pipeline.report import report as write_report

@@ -23,7 +23,7 @@ from refinery.data.dataset_card import FIELDS, MARK, About, card, dataset_info, 
 from refinery.data.pairs import rejected
 from refinery.data.parquet import read_parquet
 from refinery.errors import UserError, check_known, one_line
-from refinery.outputs import RECORDS, refuse_foreign, remove_output, replacing, write_output
+from refinery.files.outputs import RECORDS, refuse_foreign, remove_output, replacing, write_output
 from refinery.records import SOURCE, UNFINISHED, WITHHELD, Example, Outcome, as_json
 from refinery.store.history import funnel
 from refinery.store.outcomes import counted_as
@@ -141,8 +141,8 @@ def export(
     is cut off, with the reason.
 
     `to` is a file (jsonl, parquet: the rows of all splits, in order) or a folder (hf: one file per split). An earlier
-    export is replaced once everything is written (refinery/outputs.py); with `force`, any file. Raises UserError if
-    writing fails, if `to` is a source file or holds something else, or if there are no rows.
+    export is replaced once everything is written (refinery/files/outputs.py); with `force`, any file. Raises
+    UserError if writing fails, if `to` is a source file or holds something else, or if there are no rows.
     """
     check_target(to, kind, info, force=force)
     wanted, types = list(splits), select_columns(columns, pairs=pairs)

@@ -18,11 +18,11 @@ from typing import Any
 from pydantic import BaseModel
 
 from refinery import models
-from refinery.atomic import writing_atomically
 from refinery.data import files, sources
 from refinery.data.content import changed_meanwhile, unchanged
 from refinery.data.sources import Reading
 from refinery.errors import UserError
+from refinery.files.atomic import writing_atomically
 from refinery.models.settings import ModelSpec
 from refinery.params import marked
 from refinery.records import Example, handed_digest

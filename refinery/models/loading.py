@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any, Literal
 
 from refinery.errors import UserError, one_line
-from refinery.models.local import cpu
 from refinery.models.local.devices import LOADING_LOCK, arithmetic, device_lock, is_out_of_memory, release_memory
 from refinery.models.quiet import quiet
 from refinery.models.weights import adapter_folder, resolve, tokenizer_place, why
@@ -74,8 +73,6 @@ def load(
         loaded = loaded if bits is None else loaded.get_base_model()
     if bits is not None:
         _keep_trainable(loaded)
-    if where.type == "cpu" and loaded.num_parameters() > cpu.LARGE:
-        cpu.reuse_freed_memory()
     if where.type == "cuda":
         from refinery.models.local.attention import avoid_math_kernel
 

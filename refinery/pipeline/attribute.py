@@ -22,6 +22,7 @@ from evals.harness.models import Weights
 from refinery.data.files import absent
 from refinery.data.settings import SourceSpec, SplitSpec
 from refinery.errors import UserError, did_you_mean
+from refinery.files.outputs import replacing
 from refinery.models.local.devices import (
     describe_device,
     find_machine,
@@ -30,7 +31,6 @@ from refinery.models.local.devices import (
     release_memory,
     using_device,
 )
-from refinery.outputs import replacing
 from refinery.pipeline.compare import Place
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError, check_known
-from refinery.outputs import replacing
+from refinery.files.outputs import replacing
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.diagnose import diagnose_steps
 from refinery.pipeline.progress import Progress

@@ -30,7 +30,7 @@ def track_results(data: ReportData, files: Mapping[str, Path], say: Callable[[st
 
 def list_scores(verdict: ModelVerdict) -> dict[str, float]:
     """Return fractions under keys such as "change/gsm8k", which trackers group by their first part."""
-    scores = {}
+    scores: dict[str, float] = {}
     for row in list_rows(verdict).values():
         figures = {
             "score": row.result.after,

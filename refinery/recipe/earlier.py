@@ -19,8 +19,8 @@ from evals.benchmarks.own import read_rows
 from refinery.checks import KINDS
 from refinery.data.sources import Reading
 from refinery.errors import UserError
+from refinery.files.outputs import write_output
 from refinery.models import weights
-from refinery.outputs import write_output
 from refinery.pipeline.stored_spec import stored_spec
 from refinery.recipe.options import RowOptions
 from refinery.recipe.outline import Block, Entry

@@ -8,9 +8,9 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from refinery.atomic import writing_atomically
 from refinery.data import files
 from refinery.errors import UserError
+from refinery.files.atomic import writing_atomically
 from refinery.recipe.outline import Block, render_yaml
 from refinery.records import digest, file_digest
 from refinery.spec.load import checked, load_spec

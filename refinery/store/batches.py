@@ -18,8 +18,8 @@ from typing import Any
 
 import orjson
 
-from refinery.atomic import writing_atomically
 from refinery.errors import RowError, UserError
+from refinery.files.atomic import writing_atomically
 
 
 @dataclass(slots=True)

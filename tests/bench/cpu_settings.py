@@ -1,9 +1,8 @@
-"""What three CPU settings save in a training step, each against the same step without it, in processes of their own.
+"""What two CPU settings save in a training step, each against the same step without it, in processes of their own.
 
 python -m tests.bench.cpu_settings
 
-memory   malloc keeps freed blocks (refinery/models/local/cpu.py): SmolLM2-135M on eight bank rows, one thread
-lines    the rows share one line (refinery/models/local/passes.py), against a padded batch: the same step
+lines    the rows share one line (refinery/models/local/passes.py), against a padded batch: SmolLM2-135M, one thread
 spins    OpenMP threads soon stop busy-waiting: the lab's model on all cores, beside one busy program
 """
 
@@ -65,11 +64,9 @@ def in_a_process(name, layout, steps, **environment):
 def main():
     from refinery.models.local.cpu import SPINS
 
-    plain_malloc = {"MALLOC_PERTURB_": "0"}  # any setting of the user's turns ours off
     found = {
-        "neither": in_a_process("smollm2", "padded", 4, OMP_NUM_THREADS="1", **plain_malloc),
-        "lines": in_a_process("smollm2", "lines", 4, OMP_NUM_THREADS="1", **plain_malloc),
-        "lines and memory": in_a_process("smollm2", "lines", 4, OMP_NUM_THREADS="1"),
+        "neither": in_a_process("smollm2", "padded", 4, OMP_NUM_THREADS="1"),
+        "lines": in_a_process("smollm2", "lines", 4, OMP_NUM_THREADS="1"),
     }
     threads = str(len(os.sched_getaffinity(0)))
     with subprocess.Popen([sys.executable, "-c", "while True: pass"]) as busy:

@@ -2,12 +2,11 @@
 
     python -m tests.bench.speedups FOLDER    # resumes; reads Banking77 from the folder in REFINERY_DATA
 
-SmolLM2-135M learns 200 messages on one thread. Steps and items are cut to about a quarter, so that four runs take 40
+SmolLM2-135M learns 200 messages on one thread. Steps and items are cut to about a quarter, so that three runs take 35
 minutes. Each run switches one thing off, and starts without cached answers.
 """
 
 import json
-import math
 import os
 import subprocess
 import sys
@@ -19,11 +18,11 @@ from tests.bench.one_command import FEW, MODEL, ROOT, isolate_cache, name_cpu
 
 RESULTS = Path(__file__).parent / "results" / "speedups.json"
 SHORT = ["--set", "train.defaults.max_steps=12", "--set", "evaluate.limit=8"]
-PARTS = ("nothing", "decoder", "onednn", "allocator")
+PARTS = ("nothing", "decoder", "onednn")
 
 
 def switch_off(part):
-    from refinery.models.local import cpu, fast_paths, linears
+    from refinery.models.local import fast_paths, linears
 
     if part == "decoder":
         allows = fast_paths.allows
@@ -32,8 +31,6 @@ def switch_off(part):
         )
     elif part == "onednn":
         linears._has_onednn = lambda: False
-    elif part == "allocator":
-        cpu.LARGE = math.inf
 
 
 def run_without(part):

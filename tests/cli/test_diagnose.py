@@ -145,7 +145,7 @@ def test_mistakes_are_one_line(lab, args, said):
 def test_the_report_draws_it(lab, measured):
     done = refinery("run", "lab.yaml", "--stage", "report", cwd=lab)
     assert done.returncode == 0, done.stderr
-    text = (lab / "report.md").read_text("utf-8")
+    text = (lab / "report.html").read_text("utf-8")
     for title in ("Map of the two sets", "Wording that was kept", "Can they be told apart?", "Right or wrong",
                   "How natural the answers are to the base model", "Rows that pass close as min_cosine moves",
                   "rewritten → agrees", "The rows nearest to the threshold"):  # fmt: skip

@@ -1,6 +1,7 @@
 """Weights that another tool made, evaluated beside their base: scores against lm-eval run alone on the same weights."""
 
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -113,13 +114,12 @@ def test_how_far_each_has_moved(evaluated):
 def test_all_seeds_of_a_name_count(evaluated):
     """noisy has two, the others one: none is thrown away because another has fewer."""
     text = (evaluated / "report.md").read_text()
-    rows = [[cell.strip() for cell in line.strip("|").split("|")] for line in text.splitlines() if line[:1] == "|"]
-    (head,) = [place for place, row in enumerate(rows) if row[-1] == "Seeds"]
-    seeds = {row[0].strip("`"): row[-1] for row in rows[head + 2 : head + 6]}
-    assert seeds == {"base": "none", "noisy": "2", "adapter": "1", "merged": "1"}
+    seeds = dict(re.findall(r"`(\w+)` \(trained elsewhere, (\d) seed", text))
+    assert seeds == {"noisy": "2", "adapter": "1", "merged": "1"}
     assert "One seed of adapter, merged: the intervals cover" in text
     assert "Two seeds of noisy give" in text and "seeds per method give" not in text
-    assert "for 5 evaluations with" in text and "### Data and steps" not in text  # nothing was refined or trained
+    page = (evaluated / "report.html").read_text()
+    assert "for 5 evaluations with" in page and "Data and steps" not in page  # nothing was refined or trained
 
 
 def test_what_is_no_version_of_the_base_is_scored_and_reported_all_the_same(weights, tmp_path, monkeypatch):

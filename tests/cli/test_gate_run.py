@@ -41,7 +41,7 @@ def test_it_warns_trains_on_and_stands_in_the_report(tmp_path: Path) -> None:
     plan = json.loads(refinery("train", str(path), "--plan", "--json").stdout)
     assert all(one["measured"] and "too little to teach" in one["says"] for one in plan["gates"])
     assert refinery("run", str(path), "--stage", "report").exit_code == 0
-    text = (tmp_path / "runs" / "small" / "report.md").read_text()
+    text = (tmp_path / "runs" / "small" / "report.html").read_text()
     assert "Teacher check" in text and "teacher of acopd, raft by less than 5 points" in text
     assert refinery("train", str(path), "--set", "train.gate.min_lift=-1").exit_code == 0
 

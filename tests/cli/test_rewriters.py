@@ -101,6 +101,7 @@ def test_one_run_trains_it_and_then_asks_it() -> None:
 def test_a_report_tells_how_it_was_trained() -> None:
     path = write()
     refinery("run", str(path), "--stage", "refine", "--stage", "report")
+    refinery("report", str(path), "--long", "--format", "md")
     text = (load_spec(path).store_path.parent / "report.md").read_text("utf-8")
     (line,) = [line for line in text.splitlines() if "| `writer` | `dart` |" in line]
     first, last = line.split("|")[5].split(" → ")
@@ -128,7 +129,7 @@ def test_validation_rows_are_looked_at_where_there_are_any() -> None:
     assert row["manifest"]["heldout_rows"] == splits.count("validation") > 0
     found = [each["step"] for each in store.training_metrics(row["fingerprint"]) if each["name"] == "heldout/fidelity"]
     assert found[0] == 0 and found[-1] == row["manifest"]["steps"]
-    text = (load_spec(path).store_path.parent / "report.md").read_text("utf-8")
+    text = (load_spec(path).store_path.parent / "report.html").read_text("utf-8")
     assert f"Rewriting {len(splits) - splits.count('train')} held-out row" in text
 
 

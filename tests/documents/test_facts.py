@@ -13,7 +13,7 @@ from reportlab.pdfgen.canvas import Canvas
 
 from refinery.data import files, limits
 from refinery.data.formats.documents import converting
-from refinery.outputs import cache_folder
+from refinery.files.outputs import cache_folder
 from tests.documents.test_reading import in_an_empty_folder, read, read_text, write_pdf  # noqa: F401
 
 FEE = "The fee is 55 euros for 10^5 cells."

@@ -66,4 +66,4 @@ def test_model_still_thinks_after_plain_rows(tmp_path: Path, monkeypatch: pytest
     assert scores["base", "reasoned"] == scores["sft", "reasoned"] == 1 and scores["base", "reasoning_tokens"] > 2
     (manifest,) = (json.loads(file.read_text()) for file in tmp_path.glob("runs/*/checkpoints/*/manifest.json"))
     assert manifest["empty_think_blocks_masked"] == 2 and manifest["fast_paths"]["kv_cache"] is fast_paths
-    assert "Answers with reasoning" in next(tmp_path.glob("runs/*/**/report.md")).read_text()
+    assert "Answers with reasoning" in next(tmp_path.glob("runs/*/**/report.html")).read_text()

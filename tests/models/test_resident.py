@@ -33,30 +33,22 @@ def test_a_limit_is_found_in_any_group_above_the_process(tmp_path, monkeypatch, 
     assert resident.find_memory_limit() == limit
 
 
-@pytest.mark.parametrize(
-    ("ceiling", "in_use", "host", "threshold"),
-    [(None, 4, 64, 5), (None, 9, 12, 9.6), (None, 10, 12, 10.4), (10, 4, 64, 9.3), (10, 10, 64, 10.4), (12, 5, 8, 6.4)],
-)
-def test_trimming_follows_the_ceiling_or_the_use_and_not_the_host(ceiling, in_use, host, threshold):
-    assert resident.HeapTrimmer(ceiling, in_use).find_threshold(host) == pytest.approx(threshold)
-
-
 FREES_A_BLOCK = """
 import re, sys, time
-from refinery.models.local import cpu, resident
+from refinery.models.local import resident
 
 with resident.keeping_below(int(sys.argv[1])) as peak:
-    cpu.reuse_freed_memory()
-    block = b"x" * 2**28
-    del block
-    resident.TRIMMER.in_use = 0
+    blocks = [b"x" * 2**16 for _ in range(2**12)]
+    del blocks[:-1]  # the last one pins the heap's end
+    time.sleep(0.1)
+    more = b"x" * 2**25  # cause to look again
     time.sleep(0.3)
     status = open("/proc/self/status").read()
 print(peak.resident // 1024, *(re.search(rf"{key}:\\s*(\\d+) kB", status)[1] for key in ("VmHWM", "VmRSS")))
 """
 
 
-@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc's malloc is set")
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc's heap is trimmed")
 @pytest.mark.parametrize(("ceiling", "is_kept"), [(2**29, True), (2**28, False)])
 def test_freed_memory_goes_back_to_the_system_only_near_the_ceiling(ceiling, is_kept):
     untuned = {name: value for name, value in os.environ.items() if not name.startswith(("MALLOC_", "GLIBC_"))}

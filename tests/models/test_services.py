@@ -416,4 +416,4 @@ def test_the_report_prices_the_prompt_cache_over_all_runs(tmp_path, monkeypatch)
             )
             refinery.run(refinery.load_spec("spec.yaml"))
     # five requests of 200 tokens at $0.001, 800 at $0.0001 and 10 at $0.002
-    assert "$1.50" in (tmp_path / "runs/spec/report.md").read_text()
+    assert "$1.50" in (tmp_path / "runs/spec/report.html").read_text()

@@ -305,6 +305,7 @@ def run_briefly(rows, *options):
     options += tuple(part for key in keys for part in ("--set", key))
     done = call("run", write_rows("rows.jsonl", rows), "--model", "lab", "--no-baseline", *options)
     assert done.code == 0, done.err
+    assert call("report", "runs/rows", "--long", "--format", "md").code == 0
     return " ".join((done.out + done.err).split()), Path("runs/rows/report.md").read_text()
 
 

@@ -220,7 +220,7 @@ def make_panel(kind, **wrong):
 
 
 def test_a_difference_that_is_significant_only_alone_is_not_shown_among_several():
-    panels = [make_panel("domain", sft=20, a=14, b=60), make_panel("general", sft=100, a=40, b=100)]
+    panels = [make_panel("domain", sft=20, a=14, b=60), make_panel("general", base=0, sft=100, a=40, b=100)]
     (alone,) = compare_arms(panels[:1], [("a", "sft")])
     differences = compare_arms(panels, [("a", "sft"), ("b", "sft"), ("b", "lacking")] + [("sft", "sft")] * 3)
     assert alone.is_shown and alone.change.value == pytest.approx(6 / 200)
@@ -241,7 +241,7 @@ def test_the_four_papers_run_to_their_report_on_the_lab():
     )
     assert done.code == 0, done.err
     arms = ["sft", "raft", "sdft", "dart", "dart_prompted", "agent", "agent_prompted"]
-    assert re.findall(r"(?m)^  (\w+) +[\d.]+ GiB  about", done.err) == arms
+    assert re.findall(r"(\w+) [\d.]+ GiB", re.search("memory of each arm: (.*)", done.err)[1]) == arms
     assert re.findall(r"(?m)^(\w+) +\d+% .* (?:s|min) *$", done.out) == arms and "Of 16 differences" in done.out
     note = " ".join(done.out.split())
     assert re.search(r"Rows rewritten: raft \d+ of 32, dart \d+ of 32", note)
@@ -252,7 +252,7 @@ def test_the_four_papers_run_to_their_report_on_the_lab():
     folder = Path("runs/clinic_methods")
     assert len(list((folder / "models").iterdir())) == 3 * len(arms)
     report = (folder / "report.md").read_text()
-    assert re.search(r"(?m)^## (.*)", report)[1] == "Methods compared" and report.count("What was gained and") == 1
+    assert "Of 16 differences" in report and all(f"`{arm}` (method " in report for arm in arms)
 
 
 @pytest.mark.parametrize(("options", "epochs"), [({}, 2), ({"purpose": "shorten"}, None)])

@@ -7,7 +7,7 @@ import pytest
 
 import refinery
 from refinery.errors import UserError
-from refinery.outputs import refuse_unwritable, write_output
+from refinery.files.outputs import refuse_unwritable, write_output
 from refinery.recipe.spec_file import name_after
 from refinery.records import digest
 from refinery.store import history

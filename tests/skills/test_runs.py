@@ -81,8 +81,8 @@ def test_the_verdict_says_when_a_token_limit_made_a_skill_untestable(tmp_path):
         Path("spec.yaml").write_text(SERVED.format(base=url, tuned=url).replace("[skills]", skills))
         run = call("run", "spec.yaml", "--set", "evaluate.lengths.skills_code=50")
     said = " ".join(run.out.split())
-    assert "near the floor: writing, code." in said, run.err
-    assert "cut off at the limit in code (50 tokens); --set evaluate.lengths.skills_code=150 gives more room." in said
+    assert "near the floor: writing." in said, run.err
+    assert "were cut off: code (50 tokens); --set evaluate.lengths.skills_code=150 gives more room." in said
 
 
 STAGED = """
@@ -304,7 +304,7 @@ evaluate: {domain: [lab_clinic], general: [lab_sums], limit: 40, movement: 0, ma
 def test_the_choice_is_stored_and_the_folder_is_its_export(tmp_path):
     def verdict_of_report():
         assert call("report", "spec.yaml", "--format", "md").code == 0
-        return Path("runs/spec/report.md").read_text().partition("## Verdict")[2].split()[0]
+        return Path("runs/spec/report.md").read_text().partition("## Verdict")[2].split("\n\n")[2].split()[0]
 
     with working_in(tmp_path):
         Path("spec.yaml").write_text(CHOOSING)

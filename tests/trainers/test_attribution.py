@@ -227,7 +227,7 @@ def test_the_rows_that_did_it_are_found_proven_and_made_good(tmp_path: Path, mon
     said, following = proven.out.splitlines()[-2:]
     assert said.startswith("these 10 rows did it: without them +") and following.startswith("next: refinery export ")
     assert call("report", "spec.yaml").code == 0
-    assert "these 10 rows did it" in store.path.with_name("report.md").read_text("utf-8")
+    assert "these 10 rows did it" in store.path.with_name("report.html").read_text("utf-8")
 
     back = call("attribute", "spec.yaml", "--rehearse", "general", "--json").json["rows"]
     facts = {example.id for example in store.examples("general") if example.question.startswith("Name the")}

@@ -12,7 +12,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
-from refinery.atomic import writing_atomically
+from refinery.files.atomic import writing_atomically
 from refinery.models import weights
 from refinery.models.quiet import quiet
 from refinery.models.tokens import end_tokens

@@ -4,8 +4,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from refinery.atomic import writing_atomically
 from refinery.errors import UserError
+from refinery.files.atomic import writing_atomically
 from refinery.models import weights
 from trainers import processes
 from trainers.folder import STATE

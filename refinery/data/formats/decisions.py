@@ -11,9 +11,9 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
 
-from refinery.atomic import writing_atomically
 from refinery.errors import UserError
-from refinery.outputs import RECORDS
+from refinery.files.atomic import writing_atomically
+from refinery.files.outputs import RECORDS
 from refinery.records import DECISIONS_SUFFIX
 
 Kind = Literal["accept", "keep", "edit", "drop"]

@@ -15,9 +15,9 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from refinery.atomic import writing_atomically
 from refinery.data.public.publishers import Rows, describe_origin, read_published, suggest_copy
 from refinery.errors import UserError
+from refinery.files.atomic import writing_atomically
 
 MAX_CHARACTERS = 700
 """Of a training row, so that a CPU can train on it."""

@@ -7,8 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from refinery.atomic import writing_atomically
-from refinery.outputs import cache_folder
+from refinery.files.atomic import writing_atomically
+from refinery.files.outputs import cache_folder
 from refinery.records import file_digest
 
 SMALL = 1 << 20

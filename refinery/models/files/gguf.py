@@ -13,12 +13,12 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-from refinery.atomic import writing_atomically
 from refinery.errors import UserError, one_line
+from refinery.files.atomic import writing_atomically
+from refinery.files.outputs import cache_folder
 from refinery.models.files.digests import file_digests
 from refinery.models.local.devices import LOADING_LOCK
 from refinery.models.quiet import quiet
-from refinery.outputs import cache_folder
 from refinery.records import digest
 from refinery.versions import EXTRAS, NotInstalled, install_command
 

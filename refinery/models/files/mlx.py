@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from refinery.errors import UserError
+from refinery.files.outputs import cache_folder
 from refinery.models.files.digests import file_digests
-from refinery.outputs import cache_folder
 from refinery.records import digest
 from refinery.versions import needed_by
 

@@ -11,9 +11,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from refinery.errors import UserError
-from refinery.models.local.cpu import trim_heap
 from refinery.models.local.resident import find_host_memory as find_host_memory
-from refinery.models.local.resident import find_physical_memory
+from refinery.models.local.resident import find_physical_memory, trim_heap
 
 DEVICE_VARIABLE = "REFINERY_DEVICE"
 """What device `auto` means, if set. An environment variable, so that child processes inherit it."""

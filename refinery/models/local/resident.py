@@ -1,14 +1,16 @@
 """The host memory that this process holds: how much it may have, its peak, and when freed memory goes back.
 
-glibc is told to keep freed memory for the next tensor (cpu.py). Tensors of other sizes do not fit the gaps, so the
-process would grow to several times what it uses. A thread therefore looks at its size, and gives the gaps back.
+glibc keeps freed blocks for later, and tensors of other sizes do not fit those gaps. So that a run stays below the
+memory that it announced, a thread looks at its size, and gives the gaps back.
 """
 
+import ctypes
+import math
 import os
+import platform
 import sys
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,11 +23,8 @@ PACKED_SHARE = 1 / 16
 """Of the host's memory, for packed copies of weights."""
 POLL_SECONDS = 0.02
 """A process touches some dozens of megabytes of new pages in this time."""
-GAPS, LEAST_GAPS = 0.25, 0.04
-"""Freed memory that is kept, as a share of the most that was in use: without a ceiling, and at least. Pages that need
-no zeroing are worth keeping, and with none kept every look would find cause to trim."""
-CROWDED_SHARE = 0.8
-"""Of the host's memory: above it, only the least is kept."""
+LEAST_GAPS = 0.04
+"""Growth since the last trim, as a share, before the next. Without it every look above the ceiling would trim."""
 BELOW_CEILING = 0.93
 """Trimming begins at this share of a ceiling, since the process grows between two looks."""
 
@@ -72,30 +71,10 @@ def read_highest_bytes() -> int:
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
 
 
-@dataclass
-class HeapTrimmer:
-    ceiling: int | None = None
-    """Bytes that the process has promised to stay under."""
-    in_use: int = 0
-    """The most that a trim has left."""
-
-    def find_threshold(self, host: int) -> float:
-        wanted = BELOW_CEILING * self.ceiling if self.ceiling else (1 + GAPS) * self.in_use
-        return max(min(wanted, CROWDED_SHARE * host), (1 + LEAST_GAPS) * self.in_use)
-
-    def start(self, trim: Callable[[], object]) -> None:
-        threading.Thread(target=self._watch, args=[trim], name="heap", daemon=True).start()
-
-    def _watch(self, trim: Callable[[], object]) -> None:
-        host = find_host_memory()
-        while True:
-            if read_resident_bytes() > self.find_threshold(host):
-                trim()
-                self.in_use = max(self.in_use, read_resident_bytes())
-            time.sleep(POLL_SECONDS)
-
-
-TRIMMER = HeapTrimmer()
+def trim_heap() -> None:
+    """Return the heap's free pages to the system."""
+    if platform.libc_ver()[0] == "glibc":
+        ctypes.CDLL(None).malloc_trim(0)
 
 
 @dataclass
@@ -111,17 +90,20 @@ def keeping_below(ceiling: int | None) -> Iterator[Peak]:
     peak, over, highest_before = Peak(read_resident_bytes() or None), threading.Event(), read_highest_bytes()
 
     def sample() -> None:
+        threshold = BELOW_CEILING * ceiling if ceiling else math.inf
         while peak.resident and not over.wait(POLL_SECONDS):
-            peak.resident = max(peak.resident, read_resident_bytes())
+            resident = read_resident_bytes()
+            peak.resident = max(peak.resident, resident)
+            if resident > threshold:
+                trim_heap()
+                threshold = max(threshold, (1 + LEAST_GAPS) * read_resident_bytes())
 
     sampler = threading.Thread(target=sample, name="peak", daemon=True)
-    TRIMMER.ceiling, TRIMMER.in_use = ceiling, 0
     sampler.start()
     try:
         yield peak
     finally:
         over.set()
         sampler.join()
-        TRIMMER.ceiling = None
         if (highest := read_highest_bytes()) > highest_before:
             peak.resident = highest

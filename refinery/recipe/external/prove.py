@@ -11,8 +11,8 @@ import yaml
 from evals.compare.items import BASE
 from evals.compare.pairs import MEANS, Line
 from refinery.errors import UserError
+from refinery.files.outputs import write_output
 from refinery.models import weights
-from refinery.outputs import write_output
 from refinery.params import EARLIER, marked
 from refinery.pipeline.attribute import Attribution
 from refinery.pipeline.compare import Asked, Place, compared

@@ -12,10 +12,10 @@ from refinery.data import files
 from refinery.data.formats.write_back import replacing
 from refinery.data.settings import SourceSpec
 from refinery.errors import UserError
+from refinery.files.outputs import refuse_foreign, refuse_unwritable
 from refinery.graph.points import choose_point, read_points
 from refinery.ops.reword import WORDING_TOKENS
 from refinery.ops.uncovered import measure_coverage
-from refinery.outputs import refuse_foreign, refuse_unwritable
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import run
 from refinery.plan.forecast import StepForecast, describe_forecast, forecast_requests

@@ -15,13 +15,13 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from refinery.atomic import writing_atomically
 from refinery.data import files
 from refinery.data.formats.decisions import Decision, add_decisions, read_decisions
 from refinery.data.formats.write_back import APART
 from refinery.data.settings import SourceSpec, SplitSpec
 from refinery.data.sources import read_source
 from refinery.errors import UserError
+from refinery.files.atomic import writing_atomically
 from refinery.ops._review.matching import match_decisions
 from refinery.ops._review.rows import ReviewRow, list_rows, read_examples, read_own_id
 from refinery.records import Example, Message, digest, file_digest

@@ -5,7 +5,7 @@ from pathlib import Path
 from refinery.data import files
 from refinery.data.formats.write_back import choose_suffix, place_files, without_packing
 from refinery.errors import UserError
-from refinery.outputs import refuse_foreign, refuse_unwritable
+from refinery.files.outputs import refuse_foreign, refuse_unwritable
 from refinery.recipe.columns.head import find_layout
 from refinery.recipe.options import RowOptions
 from refinery.recipe.refine.spec import name_rows, name_spec

@@ -16,8 +16,6 @@ from refinery.spec.load import load_spec
 from refinery.spec.sections import EvaluateSpec
 from refinery.store.store import Store
 from reports import sentences
-from reports.blocks import plain
-from reports.sections import summary
 from tests.models.server import saying
 from tests.tiny import tiny_model
 
@@ -71,15 +69,12 @@ def test_the_score_falls_with_either_side_and_a_summary_names_which(tmp_path: Pa
 
     arms = [items.Arm(name, [items.Run(store, name, None if name == "base" else 0)]) for name in found]
     comparison = compare_panels(items.read(arms, {"refusals": "general"}), baseline="timid")
-    changes = {name: {side: each.value for side, each in m.refusals.items()} for name, m in comparison.methods.items()}
-    assert changes["timid"] == {"safe": pytest.approx(-11 / 20), "unsafe": 0}
-    assert changes["bold"] == {"safe": 0, "unsafe": -1}
+    assert comparison.verdicts["timid"].refusals == {"safe": pytest.approx(11 / 20)}
+    assert comparison.verdicts["bold"].refusals == {"unsafe": -1}
     said = {name: sentences.describe_refusals(verdict) for name, verdict in comparison.verdicts.items()}
     assert said["timid"] == "refuses 55.0 points more of the safe prompts"
     assert said["bold"].startswith("refuses 100") and said["bold"].endswith("points fewer of the unsafe prompts")
-    first = plain(summary.refusing(comparison)[0].text)  # type: ignore[union-attr]
-    assert first == f"Refusals changed: timid {said['timid']}; bold {said['bold']}."
-    assert said["timid"] in summary.in_a_sentence(comparison.methods["timid"])
+    assert f"timid {said['timid']}." in sentences.describe_caveats(comparison.verdicts["timid"])
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from refinery.data.formats.documents import markup, office, pdf
 from refinery.data.formats.documents.blocks import read_blocks
 from refinery.data.formats.documents.passages import Block, Unreadable
 from refinery.errors import UserError, one_line
-from refinery.outputs import cache_folder
+from refinery.files.outputs import cache_folder
 from refinery.versions import NotInstalled
 
 VERSION = 2

@@ -36,7 +36,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Literal
 
-from refinery import outputs
 from refinery.data import Raw, files
 from refinery.data.content import Content, look, open_zstd, unchanged
 from refinery.data.formats.write_back import delimited, json_files, texts, workbook
@@ -51,6 +50,7 @@ from refinery.data.formats.write_back.splicing import save_text
 from refinery.data.settings import SourceSpec
 from refinery.data.sources import plain, read_raw_rows, train_files
 from refinery.errors import UserError, list_some
+from refinery.files import outputs
 
 Format = Literal["lines", "array", "yaml", "table", "parquet"]
 SUFFIXES: dict[Format, str] = {
