@@ -17,8 +17,8 @@ from torch.nn import Linear
 from tqdm.auto import tqdm
 from transformers import AutoTokenizer, TrainerCallback
 
-from refinery.anchors.divergence import group_pairs, in_mode, predict_answers, sum_divergence
-from refinery.anchors.file import Pair, load_anchors
+from refinery.anchors.divergence import group_pairs, in_mode, measure_divergence, predict_answers, weigh_tokens
+from refinery.anchors.file import FIRST_TOKEN_SHARE, Pair, load_anchors
 from refinery.anchors.projection import Bases, measure_directions, project_away
 from refinery.anchors.unfused import calling_layers
 from refinery.errors import UserError
@@ -35,9 +35,10 @@ class AnchorCallback(TrainerCallback):
     `trainer.add_callback(refinery.AnchorCallback("anchors.json"))`.
 
     Each step adds `mu` times the KL divergence from the model before training, along `kl_rows` anchors over all
-    processes, and takes `protected_rank` directions out of each linear layer's gradient. It logs `anchor_kl` and
-    `drift`, and warns once if the drift passes `max_drift`. Raises UserError for what it cannot serve, such as
-    anchors of another tokenizer, sharded weights, or a model that is not causal or gives no logits.
+    processes, with more weight on their first tokens. It takes `protected_rank` directions out of each linear layer's
+    gradient. It logs `anchor_kl` and `drift`, and warns once if the drift passes `max_drift`. Raises UserError for what
+    it cannot serve, such as anchors of another tokenizer, sharded weights, or a model that is not causal or gives no
+    logits.
     """
 
     def __init__(
@@ -129,7 +130,9 @@ class AnchorCallback(TrainerCallback):
         total = torch.zeros((), device=args.device)
         with torch.enable_grad(), in_mode(model, training=True):
             for pairs in group_pairs(window[args.process_index :: args.world_size]):
-                kl = sum_divergence(model, self._initial, pairs) / _count_answer_tokens(window)
+                by_token = measure_divergence(model, self._initial, pairs)
+                weights = weigh_tokens(pairs, window, FIRST_TOKEN_SHARE).to(by_token.device)
+                kl = (by_token * weights).sum() / _count_answer_tokens(window)
                 # this pass goes around DDP's wrapper; the trainer's own backward pass then averages all gradients
                 loss = self.mu * args.world_size * kl
                 (scaler.scale(loss) if scaler else loss).backward()
@@ -153,7 +156,7 @@ class AnchorCallback(TrainerCallback):
         total, pairs = torch.zeros((), device=args.device), self.file.held_out
         with in_mode(model, training=False):
             for group in group_pairs(pairs[args.process_index :: args.world_size]):
-                total += sum_divergence(model, self._initial, group).to(args.device)
+                total += measure_divergence(model, self._initial, group).sum().to(args.device)
         drift = self._unlogged["drift"] = abs(float(_sum_over_processes(total, args))) / _count_answer_tokens(pairs)
         _say(state, f"step {state.global_step}: drift {drift:.3f} nats a token, on {len(pairs)} held-out prompts")
         if drift > self.max_drift and not self._has_warned:

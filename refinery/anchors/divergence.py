@@ -70,9 +70,16 @@ def predict_answers(model: Any, pairs: Sequence[Pair], weights: Mapping[str, Ten
     return logits[predicts.to(logits.device)] if shape == predicts.shape else logits[0]
 
 
-def sum_divergence(model: Any, initial: Mapping[str, Tensor], pairs: Sequence[Pair]) -> Tensor:
-    """Return the KL divergence in nats, summed over the answers' tokens. `initial`: the weights before training."""
+def weigh_tokens(pairs: Sequence[Pair], step: Sequence[Pair], first_token_share: float) -> Tensor:
+    """Return a weight for each answer token of `pairs`, which are some of the anchors of a `step`. Over the step, the
+    weighted mean is the plain one plus `first_token_share` times the mean of the first tokens."""
+    further = first_token_share * sum(len(answer) for _, answer in step) / len(step)
+    return torch.tensor([1.0 if place else 1.0 + further for _, answer in pairs for place in range(len(answer))])
+
+
+def measure_divergence(model: Any, initial: Mapping[str, Tensor], pairs: Sequence[Pair]) -> Tensor:
+    """Return the KL divergence in nats at each of the answers' tokens. `initial`: the weights before training."""
     with torch.no_grad(), in_mode(model, training=False):
         before = predict_answers(model, pairs, initial).float().log_softmax(-1)
     now = predict_answers(model, pairs).float().log_softmax(-1)
-    return torch.where(before.isneginf(), 0, before.exp() * (before - now)).sum()
+    return torch.where(before.isneginf(), 0, before.exp() * (before - now)).sum(-1)

@@ -14,6 +14,10 @@ from refinery.errors import UserError
 FORMAT = "refinery anchors 1"
 COMMAND = "refinery anchors --model BASE --to anchors.json"
 
+FIRST_TOKEN_SHARE = 0.25
+"""The further weight of the divergence at the anchors' first tokens. A model decides there whether it refuses or admits
+that it does not know, and it drifts there over twenty times as far as later, which a mean over all tokens hides."""
+
 Pair = tuple[list[int], list[int]]
 """The tokens of a prompt and of its answer. An answer that was cut off has no end token."""
 

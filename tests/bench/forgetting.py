@@ -29,6 +29,7 @@ from evals.compare.items import BASE
 from evals.harness.models import Shelf, Weights
 from evals.harness.score import evaluate
 from evals.skills import EVERYDAY
+from refinery.anchors.file import FIRST_TOKEN_SHARE
 from refinery.pipeline.evaluate import record_base
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.stored_spec import spec_of
@@ -296,7 +297,12 @@ def main():
         for piece in PIECES:
             if fnmatch(str(piece), pattern) and piece in list_missing() and time.monotonic() < end:
                 domain = DOMAINS[piece.domain]
-                with patch("transformers.utils.chat_template_utils.datetime", now=lambda: TEMPLATE_DATE):
+                with (
+                    patch("transformers.utils.chat_template_utils.datetime", now=lambda: TEMPLATE_DATE),
+                    patch(
+                        "trainers.methods.anchored.FIRST_TOKEN_SHARE", 0 if piece.arm == "even" else FIRST_TOKEN_SHARE
+                    ),
+                ):
                     ways = {run_compared: domain.is_compared, run_rounds: domain.earlier, run_apart: domain.skill_items}
                     next((way for way, applies in ways.items() if applies), run_piece)(piece)
     for piece in list_missing() if options.missing else ():

@@ -78,6 +78,7 @@ TRIALS = {"brief": (1, 0), "brief_sums": (1, 53), "longer": (4, 0), "longer_sums
 """The recipe with these least epochs, and so many sums among its anchors. Fixed before the runs: more epochs are taken
 if they add 2 points of the task, and sums if they add 5 of maths; neither may cost 2 of the other."""
 MATHS_ALONE = ["evaluate.general=[skills_maths]", "evaluate.skill_items=staged", *BFLOAT16]
+DECLINING = ["evaluate.general=[skills_refusing, skills_ignorance]", "evaluate.skill_items=staged"]
 ROUND_ARMS = dict.fromkeys(["sft", "sdft", "anchored"], 1)
 UNMERGED = "train.defaults.lora={merge: false}"
 LENGTHS_3B = ["evaluate.lengths.skills_thinking=1024", "evaluate.lengths.skills_code=192"]
@@ -92,6 +93,7 @@ DOMAINS = {
     "cities": Domain("new_facts", SMALL, FACT_ARMS | WRITER_ARMS | {"repair": 1}, [], None, is_compared=True),
     "sums": Domain("sums", SMALL, {"sft": 1} | WRITER_ARMS, SHORT_SUMS, None, is_compared=True),
     "trials": Domain("trial_topics", SMALL, dict.fromkeys(TRIALS, 2) | {BASE: 1}, MATHS_ALONE, None, skill_items=160),
+    "bare": Domain("bare_topics", SMALL, {"even": 1, "anchored": 1, BASE: 1}, DECLINING, None, skill_items=160),
     "rounds": Domain("new_facts", SMALL, ROUND_ARMS, [FEW], None, earlier=("topics", "subjects")),
     "many": Domain("many_topics", SMALL, {"anchored": 1}, [FEW], None, is_timed=True),
     "topics3000": Domain("topics", SMOLLM3, {"anchored": 1, BASE: 1}, SHORT_3B, None, skill_items=12),
@@ -240,6 +242,8 @@ def vary_recipe(spec, rows, min_epochs, sums):
     return changes | ({"sources.sums": {"shipped": "sum_prompts", "limit": sums}} if sums else {})
 
 
+FEWER_KINDS = ["own_answers", "own_openings", "own_solutions"]
+"""The anchors without the short questions and the harmful requests."""
 MEASURED_ARMS = {
     **{name: partial(vary_recipe, min_epochs=epochs, sums=sums) for name, (epochs, sums) in TRIALS.items()},
     "sft": change_method,
@@ -247,6 +251,7 @@ MEASURED_ARMS = {
     "raft": lambda spec, rows: {"method": distil_as_sft(spec, "raft", "epochs"), "train.gate": "off"},
     "sdft": lambda spec, rows: {"method": distil_as_sft(spec, "sdft", "epochs"), "train.gate": "off"},
     "anchored": lambda spec, rows: {"method": read_method(spec, "anchored")},
+    "even": lambda spec, rows: {"method": read_method(spec, "anchored"), "graph.anchors.from": FEWER_KINDS},
 }
 """For a domain without a `rate`."""
 
@@ -258,7 +263,7 @@ def list_upstream(spec, step):
 
 def prune_graph(spec, method):
     """Leave out the steps that neither the method nor a test reads: a rival needs no rewordings."""
-    read = [method.get("data"), *(each.step for each in spec.evaluate.own.values())]
+    read = [method.get("data", spec.train.data), *(each.step for each in spec.evaluate.own.values())]
     needed = set().union(*(list_upstream(spec, step) for step in read))
     graph = yaml.safe_load(spec._file.read_text("utf-8")).get("graph", {})
     return {"graph": {name: step for name, step in graph.items() if name in needed}}

@@ -61,6 +61,20 @@ def split_trial_topics():
     return draw_each(train, topics, 20), draw_each(test, topics, 30)
 
 
+def split_bare_topics():
+    """40 messages on each of 6 topics, with no instruction: only its words tell such a prompt from any other."""
+    topics = ["card_linking", "edit_personal_details", "getting_virtual_card", "lost_or_stolen_phone"]
+    topics += ["passcode_forgotten", "visa_or_mastercard"]
+    train, test = (
+        [
+            {"question": row["text"].strip(), "answer": row["category"]}
+            for row in read_published(f"banking77/{name}.csv")
+        ]
+        for name in ("train", "test")
+    )
+    return draw_each(train, topics, 40), draw_each(test, topics, 25)
+
+
 def split_subjects():
     """MedMCQA's short questions, each with its subject."""
     rows = [
@@ -127,7 +141,7 @@ def split_sums():
 
 
 SPLITS = {"faq": split_faq, "many_topics": split_many_topics, "subjects": split_subjects, "new_facts": split_new_facts}
-SPLITS |= {"sums": split_sums, "trial_topics": split_trial_topics}
+SPLITS |= {"sums": split_sums, "trial_topics": split_trial_topics, "bare_topics": split_bare_topics}
 
 
 def find_rows(name):

@@ -17,6 +17,7 @@ NAMES = {
     "lora": "LoRA",
     "sdft": "SDFT",
     "raft": "RAFT",
+    "even": "all tokens alike",
     "anchored": "the recipe",
     "anchored_refined": "the recipe on refined rows",
     "anchored_raw": "the recipe without rewrites",

@@ -1,23 +1,27 @@
 """The recipe: cross-entropy on your rows, while the model is held to its own answers to general prompts.
 
-    L = L_SFT + μ · KL( base || model ) along the base's answers to general prompts, the anchors
+    L = L_SFT + μ · ( mean KL over all tokens + ¼ · mean KL at the first tokens )
 
-It is lwf with gradient projection, and with the settings that docs/results.md measures. Without `prompts` it adds the
-sources and steps that make its anchors to the spec; `refinery plan` lists them. To change one, name it with only the
-keys to change, as in `sources: {general: {limit: 40}}`.
+KL( base || model ) is taken along the base's answers to general prompts, the anchors. This is lwf with that second
+term, with gradient projection, and with the settings that docs/results.md measures. With `init` or `kl_start` it has no
+second term.
+
+Without `prompts` it adds the sources and steps that make its anchors to the spec; `refinery plan` lists them. To change
+one, name it with only the keys to change, as in `sources: {general: {limit: 40}}`.
 """
 
 from typing import Any, Literal
 
 from pydantic import Field
 
+from refinery.anchors.file import FIRST_TOKEN_SHARE
 from refinery.params import StepName, auto
 from trainers.methods import lwf
 from trainers.methods.lwf import build
 
 __all__ = ["Params", "build"]
 
-VERSION = lwf.VERSION
+VERSION = lwf.VERSION + 1
 
 
 class Params(lwf.Params):
@@ -44,6 +48,12 @@ class Params(lwf.Params):
     """auto is true, except over a FAQ's variants."""
     freeze_layers: float = auto(0.0, ge=0, lt=1)
     """auto is 0.5 over a FAQ's variants, with full weights; else 0."""
+
+    @property
+    def first_token_share(self) -> float:
+        """In a repair, and after steps without anchors, those tokens start far from the base. Both were measured
+        without it."""
+        return 0.0 if self.init or self.kl_start else FIRST_TOKEN_SHARE
 
     def choose_auto(self, rows: Any) -> dict[str, Any]:
         return {"protected_rank": 0} if self.init else {}

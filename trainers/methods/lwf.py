@@ -60,6 +60,11 @@ class Params(TrainParams):
     def rate_factor(self) -> float:
         return 2.5 if self.protected_rank else 1.0
 
+    @property
+    def first_token_share(self) -> float:
+        """The further weight of the divergence at the answers' first tokens, as a share of `mu`."""
+        return 0.0
+
     def count_unanchored_steps(self, steps: int) -> int:
         return int(self.kl_start * steps)
 

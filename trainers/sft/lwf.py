@@ -7,6 +7,7 @@ import torch
 from torch import Tensor
 from trl.models.utils import _ForwardRedirection
 
+from refinery.anchors.divergence import weigh_tokens
 from refinery.models.local import passes
 from refinery.models.local.head import head_of
 from refinery.models.local.packing import Pair, states
@@ -29,13 +30,14 @@ GROUP = 16
 class LwfTrainer(SupervisedTrainer):
     """Each optimiser step after `unanchored_steps` adds `rows` of the `pairs`, drawn in their own shuffled passes and
     spread over the step's micro-batches. The divergence is the mean over their answer tokens in the step, regardless of
-    `micro_batch_size`."""
+    `micro_batch_size`, plus `first_token_share` times the mean over their first tokens."""
 
     before: Teacher
     pairs: list[Pair]
     kl_places: list[int]
     rows: int
     mu: float
+    first_token_share: float = 0.0
     unanchored_steps: int = 0
     _at: tuple[int, int] = (-1, 0)
 
@@ -63,17 +65,24 @@ class LwfTrainer(SupervisedTrainer):
         kl = loss.new_zeros(())
         if own:
             inner = self.accelerator.unwrap_model(model)
-            kl = _ForwardRedirection()(model, inner, self._kl, inner, own, hidden, shared, scale) / tokens
+            weights = weigh_tokens(own, window, self.first_token_share).to(loss.device)
+            kl = _ForwardRedirection()(model, inner, self._kl, inner, own, hidden, shared, scale, weights) / tokens
         self._metrics["train"]["sft_loss"].append(self.accelerator.gather(loss.detach()).mean().item() * parts)
         if window:
             self._metrics["train"]["kl_loss"].append(kl.item() * parts)
         return loss + self.mu * kl
 
     def _kl(
-        self, model: Any, pairs: list[Pair], hidden: Tensor | None, shared: HeadGradient | None, scale: float
+        self,
+        model: Any,
+        pairs: list[Pair],
+        hidden: Tensor | None,
+        shared: HeadGradient | None,
+        scale: float,
+        weights: Tensor,
     ) -> Tensor:
-        """`hidden`: the model's states along the answers, if they are computed already. `scale`: what one of their
-        tokens weighs in `shared`."""
+        """`hidden`: the model's states along the answers, if they are computed already. `weights`: of their
+        tokens. `scale`: what a weight of 1 is in `shared`."""
         tokenizer: Any = self.processing_class
         pad = tokenizer.pad_token_id
         tokens = sum(len(prompt) + len(answer) for prompt, answer in pairs)
@@ -85,10 +94,11 @@ class LwfTrainer(SupervisedTrainer):
             if hidden is None:
                 hidden = states_unpadded(model, pairs) if unpadded else states(model, pairs, pad)[0]
             if takes_trl_divergence(model, Divergence()):
-                return distil_with_trl(hidden, head_of(model), reference, head_before, Divergence()).value.sum()
-            scales = torch.full((len(hidden),), scale, device=hidden.device)
-            found = distillation(hidden, head_of(model), reference, head_before, Divergence(), None, scales, shared)
-            return found.value.sum()
+                found = distil_with_trl(hidden, head_of(model), reference, head_before, Divergence())
+            else:
+                scales = scale * weights
+                found = distillation(hidden, head_of(model), reference, head_before, Divergence(), None, scales, shared)
+            return (found.value * weights).sum()
 
     def _recall_states(self, original: Any, pairs: list[Pair]) -> Tensor:
         """Compute each pair once, with a fixed group of others: its rounding then does not depend on where a run
@@ -123,6 +133,7 @@ def lwf(run: Run) -> LwfTrainer:
     trainer = supervised(run, LwfTrainer)
     project_gradients(run.model, directions)
     trainer.before, trainer.pairs, trainer.mu = before, pairs, params.mu
+    trainer.first_token_share = params.first_token_share
     trainer.reference_states.update(known_states)
     trainer.rows = params.kl_rows or params.batch_size
     trainer.unanchored_steps = params.count_unanchored_steps(run.course.steps)

@@ -17,6 +17,7 @@ from refinery.recipe.model_options import ModelOptions
 from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.rows import Rows
 from refinery.recipe.settings import LARGE_WRITER, Settings
+from refinery.spec.auto.anchor_sets import HARMFUL, QUESTIONS
 from refinery.spec.auto.training import round_up
 from refinery.spec.sections import REWORDED
 from refinery.text.words import estimate_words
@@ -100,7 +101,10 @@ def _plan_manner(rows: Rows, settings: Settings, data: str) -> Training:
     typical = [row for row in rows.sample if shows_manner(row.answer, rows.aim.manner)] or rows.sample
     shorter = sorted(typical, key=lambda row: len(row.question + row.answer))[: max(EXAMPLES, len(typical) // 2)]
     anchors = cure.ANCHORS[settings.tier]
-    sources = Block(anchors.outline(anchors.count_prompts())[0])
+    counts = anchors.count_prompts()
+    for declined in (QUESTIONS, HARMFUL):  # with rows in view, the base would answer what it should decline
+        counts.pop(declined.source, None)
+    sources = Block(anchors.outline(counts)[0])
     graph = Block(prompts={"op": "mix", "from": list(sources)}) if len(sources) > 1 else Block()
     step = Block({"op": "imitate", "from": next(iter(graph or sources))})
     step["examples"] = [[row.question, row.answer] for row in spread(shorter, EXAMPLES)]
