@@ -34,8 +34,8 @@ FILES = {"html": "report.html", "markdown": "report.md", "latex": "tables.tex", 
 FORMATS = tuple(FILES)
 USUAL = ("markdown", "html")
 """The formats that a run writes."""
-WITHOUT_MODELS = ("summary", "funnel")
-"""The sections on the page if no models were compared."""
+WITH_MODELS, WITHOUT_MODELS = ("verdict", "imported"), ("summary", "imported", "funnel")
+"""The sections on the page, if the spec's models were compared and if not."""
 MORE = Paragraph(["The details are in report.html; ", Mono("refinery report --long"), " adds them here."])
 
 
@@ -66,7 +66,7 @@ def compose(reports: Sequence[ReportData]) -> Document:
     shown = [name for name in names if name not in ORDER or any(data.spec.report.sections for data in reports)]
     if len(reports) == 1:
         data = reports[0]
-        shown += ["verdict"] if data.comparison else WITHOUT_MODELS
+        shown += WITH_MODELS if data.comparison else WITHOUT_MODELS
         page, details = render(data, shown), render(data, [name for name in names if name not in shown])
         return Document(f"Report of {data.label}", facts(data), page, details, reports)
     title = f"Report of {', '.join(dict.fromkeys(data.spec.name for data in reports))}"

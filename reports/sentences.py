@@ -149,7 +149,10 @@ def describe_skills(verdict: ModelVerdict) -> str:
     if (general := verdict.general) is None:
         return "General skill was not measured."
     if general.outcome == "not testable":
-        return f"This test cannot tell what it forgot: {_name(verdict.reference)} gets too few general items right."
+        cause = f"{_name(verdict.reference)} gets too few general items right"
+        if any(skill.cut_at for skill in verdict.skills):
+            cause += " within the token limit"
+        return f"This test cannot tell what it forgot: {cause}."
     weakest = "" if verdict.skills_that_are("lost") else _name_weakest(verdict, general)
     return _join_clauses(f"It {_describe_general(verdict, general)}", weakest, _describe_spill(verdict))
 
@@ -206,7 +209,8 @@ def describe_control(control: ModelVerdict | None) -> str:
 def _describe_mean(general: SkillResult, tested: Sequence[SkillResult]) -> str:
     what = title_of(tested[0].name) if len(tested) == 1 else f"the {len(tested)} skills tested"
     is_each_alike = len(tested) == 1 or all(skill.outcome == "kept" for skill in tested)
-    scope = f"{what}{'' if is_each_alike else ' on average'} ({_span(general)})"
+    average = "" if is_each_alike else " on average"
+    scope = f"{what}{average} ({_span(general)})"
     if general.outcome == "kept":
         return f"kept {scope}"
     if general.outcome == "lost":
@@ -215,8 +219,8 @@ def _describe_mean(general: SkillResult, tested: Sequence[SkillResult]) -> str:
         return f"is not shown to have kept {what} ({_span(general)})"
     if general.shows_drop:
         return f"may have lost up to {_points_up(general.largest_loss)} of {scope}"
-    verb = "scored higher" if general.after > general.before else "scored about the same"
-    return f"{verb} on {scope}, but a loss of {_points_up(general.largest_loss)} cannot be ruled out"
+    doubt = f"a loss of {_points_up(general.largest_loss)} cannot be ruled out"
+    return f"went from {_span(general)} on {what}{average}, but {doubt}"
 
 
 def _name_weakest(verdict: ModelVerdict, general: SkillResult) -> str:
@@ -257,13 +261,14 @@ def _join_clauses(*clauses: str) -> str:
 
 
 def describe_caveats(verdict: ModelVerdict) -> list[str]:
-    """Return a sentence each on changed refusals, on gains and losses at a token limit, and on the skills that the
-    verdict says nothing of."""
+    """Return a sentence each on gains and losses at a token limit, on risen losses, on changed refusals, and on the
+    skills that the verdict says nothing of."""
     refusals = describe_refusals(verdict)
     cut_off = (_describe_cut_off(verdict.model, cut) for cut in verdict.cut_off)
     doubts = [_describe_doubt("gain", verdict.reference, gain) for gain in verdict.doubtful_gains]
     if verdict.doubtful_loss:
         doubts.append(_describe_doubt("loss", verdict.model, verdict.doubtful_loss))
+    doubts += [f"{verdict.model} is worse on {title_task(loss)} ({_span(loss)})." for loss in verdict.risen_losses]
     return [*doubts, *([f"{verdict.model} {refusals}."] if refusals else []), *cut_off, *describe_untested(verdict)]
 
 
@@ -297,14 +302,14 @@ def describe_untested(verdict: ModelVerdict) -> list[str]:
 
 
 def describe_setting(benchmark: str, setting: Setting) -> str:
-    """Return what can make the score differ from a published one, as "first items, 5-shot, 256 tokens"."""
+    """Return what can make the score differ from a published one, as "a subset, 5-shot, answers up to 256 tokens"."""
     may_be_published = _may_be_published(benchmark)
     is_cut = describe_cut(setting.cut_before) or describe_cut(setting.cut_after)
-    parts = ["first items"] if setting.is_limited else []
+    parts = ["a subset"] if setting.is_limited else []
     if may_be_published and setting.shots is not None and setting.metric != "bits_per_byte":
         parts.append(f"{setting.shots}-shot")
     if setting.max_tokens and (may_be_published or is_cut):
-        parts.append(f"{setting.max_tokens:,} tokens")
+        parts.append(f"answers up to {setting.max_tokens:,} tokens")
     if setting.prompts_cut:
         parts.append(f"{numbers.counted(setting.prompts_cut, 'prompt')} truncated")
     return ", ".join(parts)

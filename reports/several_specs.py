@@ -9,7 +9,7 @@ from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table, lowere
 from reports.data import ReportData, called
 from reports.sections.factorial import factorial
 from reports.sections.sensitivity import sensitivity
-from reports.sections.summary import tabulate_means
+from reports.sections.summary import LAB, tabulate_means
 
 FEW = 3
 """With up to this many specs, each is shown with all its sections."""
@@ -20,7 +20,15 @@ ONCE = ("sensitivity", "factorial")
 
 
 def render_shared(reports: Sequence[ReportData]) -> list[Block]:
-    return [Heading("All specs"), *_table(reports), *_pooled(reports), *sensitivity(reports), *factorial(reports)]
+    notes = [Paragraph(LAB, "warning")] if any(data.lab for data in reports) else []
+    return [
+        Heading("All specs"),
+        *_table(reports),
+        *notes,
+        *_pooled(reports),
+        *sensitivity(reports),
+        *factorial(reports),
+    ]
 
 
 def render_each(
@@ -48,11 +56,19 @@ def _table(reports: Sequence[ReportData]) -> list[Block]:
                     "General": numbers.score_interval(general.score if general else None),
                     "General change": numbers.points_interval(general.vs_base if general else None),
                     "Damage recovered": "the baseline" if name == comparison.baseline else recovered,
+                    "Seeds": numbers.count(method.n_seeds),
+                    "General skill": method.verdict.general.outcome
+                    if method.verdict and method.verdict.general
+                    else "",
                 }
             )
     if not rows:
         return [Paragraph("No spec has a comparison of models yet.")]
-    return [Table.of(rows, note="Each against its own base; the change in points.", name="all-specs")]
+    return [
+        Table.of(
+            rows, note="Each against its own base; the change in points.", name="all-specs", words=["General skill"]
+        )
+    ]
 
 
 def _pooled(reports: Sequence[ReportData]) -> list[Block]:

@@ -12,6 +12,10 @@ from reports.sentences import describe_cut, describe_setting, format_score, titl
 Result = SkillResult | TaskResult
 WORDS = {"lost": "LOST", "not testable": "untestable", "no gain shown": "undecided", "commonest": "undecided"}
 """The outcomes that are not shown under their own name."""
+MEANINGS = {
+    "undecided": " Undecided: these items do not settle it.",
+    "untestable": " Untestable: the base scores too near guessing to show a loss, so it is in no mean.",
+}
 THE_TASK, GENERAL = "the task", "general skill"
 
 
@@ -96,11 +100,11 @@ def _count_tested(verdict: ModelVerdict) -> int:
 
 def _title_fully(row: Row, verdict: ModelVerdict) -> str:
     if row.title == GENERAL:
-        return f"{GENERAL}, mean of {_count_tested(verdict)}"
+        return f"{GENERAL}: mean of {_count_tested(verdict)}"
     if row.title == THE_TASK and not row.benchmark:
-        return f"{THE_TASK}, mean"
+        return f"{THE_TASK}: mean"
     if row.title == THE_TASK and not row.benchmark.startswith("heldout"):
-        return f"{THE_TASK}, {row.benchmark}"
+        return f"{THE_TASK}: {row.benchmark}"
     return row.title
 
 
@@ -114,15 +118,19 @@ def tabulate_methods(verdicts: Sequence[ModelVerdict]) -> Table:
         base = _show_score(format_score(shown.result, shown.result.before), setting.cut_before if setting else 0)
         grid.append([_describe_benchmark(shown, setting), base])
         for verdict, rows in zip(verdicts, rows_by_model, strict=True):
-            grid[-1].append(_describe_result(rows[key], shown, verdict) if key in rows else "not compared")
-            has_arrows |= key in rows and _has_other_items(rows[key], shown)
+            if key not in rows or (rows[key].title == GENERAL and verdict.not_compared != source.not_compared):
+                grid[-1].append("not compared")
+                continue
+            grid[-1].append(_describe_result(rows[key], shown, verdict))
+            has_arrows |= _has_other_items(rows[key], shown)
     if len(longest) <= len(verdicts):
         grid = [list(column) for column in zip(*grid, strict=True)]
         grid[0][0] = "Model"
     note = "Each score is followed by its change from the base, in points for a percentage, with a 95% interval."
     note += "".join(f" On the task, {each.model} is compared with {each.tuned}." for each in verdicts if each.tuned)
     note += f" Kept: a loss of {numbers.margin_points(verdicts[0].margin)} points is ruled out."
-    note += " Undecided: too few items to tell."
+    outcomes = {row.outcome for rows in rows_by_model for row in rows.values()}
+    note += "".join(words for outcome, words in MEANINGS.items() if outcome in outcomes)
     note += "".join(dict.fromkeys(map(_explain_mean, verdicts)))
     if has_arrows:
         note += " →: the base, then the model, on the fewer items that it was asked."

@@ -63,7 +63,7 @@ def test_a_training_process_uses_our_packages(project: Path) -> None:
     """Started as accelerate does. It gets as far as reading its job."""
     add_files(project, "trainers/__init__.py")
     with pytest.raises(AssertionError, match=r"FileNotFoundError: .*job\.pickle"):
-        python(project, "-u", "-m", "refinery.pipeline.parallel_worker", "nowhere")
+        python(project, "-u", "-m", "refinery.pipeline.training.parallel_worker", "nowhere")
 
 
 def test_another_module_keeps_its_packages(project: Path) -> None:

@@ -6,7 +6,7 @@ import os
 import shutil
 import time
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from importlib.util import find_spec
@@ -62,7 +62,7 @@ from trainers.steering.probe import probe_rate
 from trainers.steering.rate import round_rate, scale_rate
 from trainers.watch.alarms import Alarms
 from trainers.watch.energy import Meter
-from trainers.watch.trackers import guard_callbacks, locate_run, tracked, tracking
+from trainers.watch.trackers import add_callbacks, locate_run, refuse_missing, tracked
 from trainers.weights.initial import initial_folder, starting_from_init
 from trainers.weights.lora import build_lora_config
 from trainers.weights.preflight import preflight
@@ -98,17 +98,18 @@ def train(
         job, say = replace(job, store=None), lambda line: None
     manifest = processes.shared(lambda: read_json(folder / MANIFEST))
     if manifest is None:
+        refuse_missing(job.params.report_to)
         derived = method.change is not None
         parts = train(parent(job, method.AFTER), progress, say, show_drift) if derived and not job.params.init else None
         processes.shared(lambda: claim(folder, configuration(job)))
         _patiently(lambda: _start(job, folder), say)
         started = time.time()
-        trackers = job.params.report_to if processes.first() else ()
-        with quiet(), tracked(trackers, _locate_tracked(job, folder), say), _failing(job, folder):
+        wanted = job.params.report_to if processes.first() else ()
+        with quiet(), tracked(wanted, _locate_tracked(job, folder), say) as trackers, _failing(job, folder):
             if derived:
                 made = processes.shared(lambda: _changed(job, folder, parts or initial_folder(job, folder)))
             else:
-                made = _trained(starting_from_init(job, folder), folder, progress, say, show_drift)
+                made = _trained(starting_from_init(job, folder), folder, progress, say, show_drift, trackers)
             before = (read_json(folder / STATE / MANIFEST) or {}).get("seconds", 0.0)  # see _hand_on
             manifest = {**_head(job), **made, **_foot(started - before)}
             processes.shared(lambda: _hand_on(job, manifest, say))
@@ -149,7 +150,9 @@ def _patiently(write: Callable[[], None], say: Say) -> None:
             say(f"waiting for the store: {error}")
 
 
-def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say, show_drift: ShowDrift) -> dict[str, Any]:
+def _trained(
+    job: TrainJob, folder: Path, progress: Progress | None, say: Say, show_drift: ShowDrift, trackers: Sequence[str]
+) -> dict[str, Any]:
     """Train and save; return the entries for the manifest. After running out of memory, resume from the last checkpoint
     with settings that need less. All memory is given back at the end."""
     tokenizer, workload = _workload(job)
@@ -163,7 +166,7 @@ def _trained(job: TrainJob, folder: Path, progress: Progress | None, say: Say, s
         try:
             with processes.keeping_launch_variables():
                 rated = _with_measured_rate(workload, tokenizer, chosen, folder, say)
-                made = _attempt(_load(rated, tokenizer, chosen, folder), folder, progress, say, show_drift)
+                made = _attempt(_load(rated, tokenizer, chosen, folder), folder, progress, say, show_drift, trackers)
             fitted = {"estimate": chosen.memory, "sharded": chosen.sharded, **chosen.changes}
             return {**made, "device_memory": fitted}
         except Exception as error:
@@ -205,7 +208,9 @@ def _clear_frames(error: BaseException | None) -> None:
         error = error.__context__
 
 
-def _attempt(run: Run, folder: Path, progress: Progress | None, say: Say, show_drift: ShowDrift) -> dict[str, Any]:
+def _attempt(
+    run: Run, folder: Path, progress: Progress | None, say: Say, show_drift: ShowDrift, trackers: Sequence[str]
+) -> dict[str, Any]:
     from trainers.steering.callback import Steering
 
     job = run.job
@@ -215,7 +220,7 @@ def _attempt(run: Run, folder: Path, progress: Progress | None, say: Say, show_d
         say(f"a rewriter is trained on one GPU; the {idle} others are idle")
     steering = Steering(run, say, show_drift) if job.params.is_steered else None
     trainer, watch, resumed = _trainer(run, folder, progress, steering)
-    guard_callbacks(trainer, job.params.report_to, say)
+    add_callbacks(trainer, trackers, _locate_tracked(job, folder), say)
     try:
         trainer.train(resume_from_checkpoint=str(resumed) if resumed else None)
     except Diverged as error:
@@ -414,7 +419,7 @@ def _arguments(job: TrainJob, folder: Path, total: int, device: Any) -> dict[str
         "save_steps": params.save_every,
         "save_total_limit": 2,  # the newest may be incomplete
         "logging_steps": 1,
-        **tracking(job.params.report_to, _locate_tracked(job, folder)),
+        "report_to": [],  # see add_callbacks
         "disable_tqdm": True,
         "dataloader_num_workers": 0,
         "dataloader_pin_memory": device.type == "cuda",

@@ -138,6 +138,8 @@ class ModelVerdict:
     """The same for the reference's lead on the task, by this model's answers that were cut off."""
     beside: tuple[TaskResult, ...] = ()
     """The benchmarks that belong to no mean, each alone: losses, and those of `evaluate.other`."""
+    risen_losses: tuple[TaskResult, ...] = ()
+    """Of those, the general benchmarks that got worse. General skill is then not called kept."""
     settings: Mapping[str, Setting] = field(default_factory=dict)
     """By benchmark. The suite's skills have none, since nobody has published their scores."""
 

@@ -54,17 +54,21 @@ def judge_model(
         if overall.outcome == "lost" and judge_mean(best_mean, best_testable, best_skills, margin).outcome != "lost":
             overall = replace(overall, outcome="undecided")
             in_doubt |= {skill.name for skill in skills if skill.shows_drop}
-    beside = [panel for panel in loaded.beside if {model, reference} <= panel.values.keys()]
+    falling = [panel for panel in loaded.found if panel.kind == "general" and not panel.higher_is_better]
+    beside = [panel for panel in (*loaded.beside, *falling) if {model, reference} <= panel.values.keys()]
     settings = _list_settings([*domain, *general, *beside], model, reference)
     skills = [_blame_limit(skill, settings) for skill in skills]
-    compared = {*group_by_benchmark([*general, *beside]), *unpaired}
-    not_compared = tuple(name for name, kind in loaded.kinds.items() if kind == "general" and name not in compared)
-    if overall and overall.outcome == "kept" and not_compared:
-        overall = replace(overall, outcome="undecided")
     tuned = tuned if all(tuned in panel.values for panel in domain) else ""
+    judge = TaskJudge(differences, model, reference, tuned, margin)
+    alone = {name: judge.judge_beside(own) for name, own in group_by_benchmark(beside).items()}
+    of_general = dict.fromkeys(panel.benchmark for panel in beside if panel.kind == "general")
+    risen_losses = tuple(alone[name] for name in of_general if alone[name].outcome == "worse")
+    compared = {*group_by_benchmark(general), *alone, *unpaired}
+    not_compared = tuple(name for name, kind in loaded.kinds.items() if kind == "general" and name not in compared)
+    if overall and overall.outcome == "kept" and (not_compared or risen_losses):
+        overall = replace(overall, outcome="undecided")
     everyday = align_items([panel for panel in general if panel.benchmark == EVERYDAY], [model, reference])
     gains = () if tuned else group_by_benchmark(domain).values()  # a repair is judged against the tuned model
-    judge = TaskJudge(differences, model, reference, tuned, margin)
     return ModelVerdict(
         model=model,
         reference=reference,
@@ -79,7 +83,8 @@ def judge_model(
         cut_off=_list_cut_off(general, in_doubt, _name_lost(skills), model, reference),
         doubtful_gains=tuple(filter(None, (find_doubtful_gain(each, model, reference, differences) for each in gains))),
         doubtful_loss=find_doubtful_gain(select_task(domain), reference, model, differences),
-        beside=tuple(map(judge.judge_beside, group_by_benchmark(beside).values())),
+        beside=tuple(alone.values()),
+        risen_losses=risen_losses,
         settings=settings,
     )
 

@@ -383,7 +383,7 @@ def doctor(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  #
         findings = list(checkup(loaded, spec))
         is_blocked = any(each.level == "fail" and each.what in ("libraries", "device", "store") for each in findings)
         if (loaded.train or loaded.rewriters or loaded.evaluate) and not is_blocked:
-            from refinery.plan.later_stages import check_later_stages
+            from refinery.pipeline.later_stages import check_later_stages
 
             with looked_at(loaded.store_path) as store:
                 findings += check_later_stages(loaded, store)

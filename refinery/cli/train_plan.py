@@ -12,8 +12,8 @@ from refinery.errors import UserError
 from refinery.models.files.reference import ModelRef
 from refinery.models.local.devices import Machine, format_bytes, using_device
 from refinery.pipeline.context import NotRefined, RunContext
-from refinery.pipeline.jobs import Cell, Cells, Jobs
 from refinery.pipeline.progress import Progress, tokens
+from refinery.pipeline.training.jobs import Cell, Cells, Jobs
 from refinery.spec import catalog
 from refinery.spec.spec import Point, Spec
 from refinery.store.store import Store, looked_at

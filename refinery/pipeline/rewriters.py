@@ -51,7 +51,7 @@ def _before(spec: Spec, step: str) -> dict[str, StepSpec]:
 
 
 def _train(spec: Spec, run: RunContext, name: str) -> None:
-    from refinery.pipeline.jobs import Jobs
+    from refinery.pipeline.training.jobs import Jobs
     from trainers.train import train
 
     rewriter, label = spec.rewriters[name], f"train {name}"

@@ -136,7 +136,7 @@ def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
         run.progress.note(f"warning: this CPU has no bfloat16, and is many times slower in it; {cure}")
     if not (spec.train or spec.rewriters or spec.evaluate) or count() > 1:
         return
-    from refinery.plan.later_stages import check_later_stages
+    from refinery.pipeline.later_stages import check_later_stages
     from trainers.memory.check import pending_methods
 
     run.progress.doing = "checking what the stages need"
@@ -319,8 +319,8 @@ def train(spec: Spec, run: RunContext) -> list[str]:
     if spec.train is None:
         run.progress.note("no train: in the spec, nothing to train")
         return []
-    from refinery.pipeline import parallel_training
     from refinery.pipeline.train import train_all
+    from refinery.pipeline.training import parallel_training
 
     try:
         return train_all(spec, run)

@@ -12,11 +12,11 @@ from typing import Any
 
 from refinery.errors import Bug, UserError, together
 from refinery.models.local.devices import describe_device, is_out_of_memory
-from refinery.pipeline import parallel_training
-from refinery.pipeline.choice import choose_grid_point
 from refinery.pipeline.context import RunContext
-from refinery.pipeline.jobs import STOP, Cell, Cells
-from refinery.pipeline.selection import Candidate, Selection
+from refinery.pipeline.training import parallel_training
+from refinery.pipeline.training.choice import choose_grid_point
+from refinery.pipeline.training.jobs import STOP, Cell, Cells
+from refinery.pipeline.training.selection import Candidate, Selection
 from refinery.records import SOURCE
 from refinery.spec.spec import Point, Spec
 from refinery.store.store import Row

@@ -1,5 +1,6 @@
 """What refining will send, and what that costs, told before anything is sent."""
 
+import math
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -19,6 +20,8 @@ SENTENCE_TOKENS = 20
 """Of a question that is yet to be written from a passage, and of its answer."""
 CHECK_SECONDS = 0.04
 """For a token of a reference, as measured in docs/faithfulness.md."""
+SPANS = {"minutes": 3600, "hours": 2 * 86400, "days": math.inf}
+"""Processors differ threefold, so no closer time is given."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +37,7 @@ class StepForecast:
     cost: float | None
     """USD; None without a price."""
     check_seconds: float = 0
-    """That cross-encoders take on one CPU core, if no judge reads in their place."""
+    """Roughly what cross-encoders take on one CPU core, if no judge reads in their place."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,11 +122,11 @@ def _forecast_step(spec: Spec, step: StepPlan, row: _MeanRow) -> StepForecast:
 def describe_forecast(spec: Spec, steps: list[StepForecast]) -> list[str]:
     lines = _describe_requests(spec, [step for step in steps if step.requests])
     if checking := [step for step in steps if step.check_seconds]:
-        minutes = max(1, round(sum(step.check_seconds for step in checking) / 60))
-        time = f"{minutes} min" if minutes < 120 else f"{round(minutes / 60):,} hours"
+        seconds = sum(step.check_seconds for step in checking)
+        span = next(word for word, longest in SPANS.items() if seconds < longest)
         is_on_trial = any(getattr(spec.graph[step.step].params, "judge", None) for step in checking)
         opening = "If the judge fails its trial, checking" if is_on_trial else "Checking"
-        lines.append(f"{opening} by entailment takes about {time} on one CPU core; more cores or a GPU shorten that.")
+        lines.append(f"{opening} by entailment may take {span} on a CPU; its progress will show the time left.")
     return lines
 
 

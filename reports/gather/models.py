@@ -176,10 +176,14 @@ def stages(store: Store, spec: Spec, base: Row | None) -> list[Staged]:
 
 
 def _staged(spec: Spec, matrix: Matrix) -> Staged:
+    from evals.compare.verdict import select_skills
+
     panels = {name: [matrix.panels[name]] if name in matrix.panels else [] for name in matrix.columns}
     domain = [name for name, kind in benchmarks(spec).items() if kind == "domain"]
     taught, last = dict(zip(domain, matrix.arms[1:-1], strict=False)), matrix.arms[-1]
     general = [panel for panel in matrix.panels.values() if panel.kind == "general"]
+    if all(last in panel.values for panel in general):
+        general = select_skills(general, last)
     return Staged(
         matrix,
         scores=[[_mean(own, arm) for own in panels.values()] for arm in matrix.arms],

@@ -35,7 +35,7 @@ def render(data: ReportData) -> list[Block]:
     if closing.examples:
         blocks.append(Heading("Answers before and after", 3))
         blocks += [_show_answers(example, closing.arms) for example in _pick_two(closing.examples)]
-        rule = "Picked by rule: where the base scored lowest on the task, and where a lost skill shows."
+        rule = "Picked by rule, not by hand: for the task an item that the base failed, for a skill one that was lost."
         blocks.append(Paragraph(rule, "note"))
     return [*blocks, Heading("What to do next", 3), Bullets(_list_next_steps(data, closing, verdicts))]
 
@@ -55,7 +55,7 @@ def _introduce(data: ReportData, comparison: Comparison) -> list[Span]:
 def _answer(data: ReportData, closing: Closing, verdicts: Sequence[ModelVerdict]) -> list[str]:
     """Return paragraphs. A run that has chosen a model is told from its side; any other treats all alike."""
     if len(verdicts) == 1 or (data.spec.train and data.spec.train.select.among):
-        return [" ".join(closing.findings)]
+        return [text for text in (" ".join(closing.findings), describe_comparisons(data)) if text]
     if len(verdicts) <= FEW_METHODS:
         answers = [sentences.describe_briefly(verdict) for verdict in verdicts]
     else:
@@ -85,6 +85,8 @@ def _chart_changes(data: ReportData, verdicts: Sequence[ModelVerdict]) -> list[F
 
 
 def _plot_change(row: Row) -> plots.Span:
+    if numbers.known(getattr(row.result, "tuned", None)):  # its interval is that of the change from the tuned model
+        return plots.Span(100 * (row.result.after - row.result.before))
     if not row.is_loss:
         return plots.span(row.change)
     before = row.result.before or 1.0
@@ -118,9 +120,14 @@ def _list_next_steps(data: ReportData, closing: Closing, verdicts: Sequence[Mode
         verdicts = [closing.verdict]
     elif lost := [verdict.model for verdict in verdicts if verdict.has_lost and not verdict.tuned]:
         steps.append([f"To bring back what {', '.join(lost)} lost, run ", Mono("refinery repair"), " on the weights."])
-    undecided = [(row, each) for each in verdicts for row in list_rows(each).values() if row.outcome == "undecided"]
+    undecided = [(row, each) for each in verdicts for row in list_rows(each).values() if _needs_items(row, each)]
     if any(row.benchmark in each.settings and each.settings[row.benchmark].is_limited for row, each in undecided):
         steps.append(["To settle what is undecided, ask more items: raise ", Mono("evaluate.limit"), "."])
     elif undecided and data.spec.evaluate and data.spec.evaluate.skill_items == "few":
         steps.append(["To settle what is undecided, ask more items: ", Mono("evaluate.skill_items: all"), "."])
     return [*steps, ["Read more of the answers with ", Mono("refinery view"), "."]]
+
+
+def _needs_items(row: Row, verdict: ModelVerdict) -> bool:
+    """A score that is known to within the margin has simply not moved."""
+    return row.outcome == "undecided" and row.result.high - row.result.low > verdict.margin

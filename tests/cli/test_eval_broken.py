@@ -43,9 +43,7 @@ def evaluated(made) -> Path:
     assert "error: 1 checkpoints failed; the others are complete:\ncut=" in after
     warned = "lora is an adapter that was trained on org/other-base"
     assert f"warning: {warned}" in before and f"note: {warned}" in done.out
-    assert "Damage" not in done.out and "scored about the same on lab_facts (100% to 100%)" in done.out, (
-        "equal weights changed nothing"
-    )
+    assert "Damage" not in done.out and "from 100% to 100% on lab_facts" in done.out, "equal weights changed nothing"
     assert max(map(len, [line for line in done.out.splitlines() if line.startswith(("Model", "same "))][:2])) <= 80
     return made / "out"
 

@@ -13,9 +13,9 @@ import yaml
 
 from refinery.cli import main
 from refinery.errors import UserError
-from refinery.pipeline import parallel_training
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
+from refinery.pipeline.training import parallel_training
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
 from tests.cli.test_train_verb import refinery, write

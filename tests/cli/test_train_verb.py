@@ -214,7 +214,7 @@ def test_mistaken_stages_and_names_are_said_with_their_place(tmp_path: Path) -> 
 
 
 def test_a_stage_replays_the_rows_of_those_before(tmp_path: Path) -> None:
-    from refinery.pipeline.jobs import Cells
+    from refinery.pipeline.training.jobs import Cells
 
     stages = [{"data": "source"}, {"data": "second"}, {"data": "source", "name": "again"}]
     own = {"method": "sft_replay", "replay": "earlier", "ratio": 0.5}
@@ -253,7 +253,7 @@ def test_earlier_rows_need_stages_and_their_word(tmp_path: Path) -> None:
 
 def test_a_preset_in_a_grid_or_a_matrix_fills_what_is_not_given(tmp_path: Path) -> None:
     """As that preset does where it stands in the method's own entry."""
-    from refinery.pipeline.jobs import Cells
+    from refinery.pipeline.training.jobs import Cells
 
     methods = {"sdft": {"method": "sdft", "teacher_ema": 0.5, "lora": {"rank": 4}}}
     split = {"path": "first.jsonl", "split": {"train": 0.6, "validation": 0.4}}

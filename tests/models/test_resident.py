@@ -34,14 +34,15 @@ def test_a_limit_is_found_in_any_group_above_the_process(tmp_path, monkeypatch, 
 
 
 FREES_A_BLOCK = """
-import re, sys, time
+import mmap, re, sys, time
 from refinery.models.local import resident
 
 with resident.keeping_below(int(sys.argv[1])) as peak:
     blocks = [b"x" * 2**16 for _ in range(2**12)]
     del blocks[:-1]  # the last one pins the heap's end
     time.sleep(0.1)
-    more = b"x" * 2**25  # cause to look again
+    more = mmap.mmap(-1, 2**25)  # growth beside the heap
+    more.write(bytes(2**12) * 2**13)
     time.sleep(0.3)
     status = open("/proc/self/status").read()
 print(peak.resident // 1024, *(re.search(rf"{key}:\\s*(\\d+) kB", status)[1] for key in ("VmHWM", "VmRSS")))

@@ -9,9 +9,9 @@ import pytest
 
 from evals.compare.delivery import find_fault
 from evals.compare.outcomes import ModelVerdict, SkillResult, TaskResult
-from refinery.pipeline import selection
-from refinery.pipeline.choice import Tried, choose, choose_grid_point, general_change, weigh
 from refinery.pipeline.progress import Progress
+from refinery.pipeline.training import selection
+from refinery.pipeline.training.choice import Tried, choose, choose_grid_point, general_change, weigh
 from refinery.records import Score
 from refinery.spec.sections import SelectSpec
 from reports.verdict import warn_of_base

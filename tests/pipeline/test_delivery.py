@@ -9,7 +9,7 @@ import pytest
 import refinery
 from evals.compare.delivery import find_excess_drift, find_fault
 from evals.compare.outcomes import ModelVerdict, SkillResult, TaskResult
-from refinery.pipeline.selection import Selection
+from refinery.pipeline.training.selection import Selection
 from tests.cli_tools import call
 
 SPEC = """

@@ -246,13 +246,18 @@ def test_a_further_model_is_asked_to_answer_without_thinking(role, family):
     assert tokens.skips_thoughts(tokens.load(entry.model, entry, role)) == (family == "qwen3")
 
 
-@pytest.mark.parametrize(("rows", "is_anchored"), [(FAQ, True), (labelled(), False)])
-def test_facts_are_learnt_beside_sums_refusals_and_short_questions_that_they_do_not_answer(rows, is_anchored):
+@pytest.mark.parametrize(("rows", "has_sums", "questions"), [(FAQ, True, 96), (labelled(), False, 32)])
+def test_facts_are_learnt_beside_sums_and_more_short_questions(rows, has_sums, questions):
     spec = init(rows)
-    shipped = {source.shipped for source in spec.sources.values()}
-    steps = {"own_replies": "question_prompts", "sums": "sum_prompts", "own_refusals": "harmful_prompts"}
-    for step, prompts in steps.items():
-        assert (step in spec.graph["anchors"].upstream) == (prompts in shipped) == is_anchored
+    assert {"own_replies", "own_refusals"} < {*spec.graph["anchors"].upstream}
+    assert ("sums" in spec.graph["anchors"].upstream) == has_sums
+    assert [each.limit for each in spec.sources.values() if each.shipped == "question_prompts"] == [questions]
+
+
+def test_no_harmful_request_is_answered_in_the_files_manner():
+    spec = init(PIRATE)
+    imitated = {spec.sources[name].shipped for name in spec.graph["prompts"].upstream}
+    assert imitated == {"general_prompts", "rehearsal_prompts", "exercise_prompts"}
 
 
 @pytest.mark.slow

@@ -53,7 +53,7 @@ def test_anchors_are_the_models_own_tokens_and_the_held_out_ones_are_greedy():
 
 
 @pytest.mark.parametrize(
-    ("tier", "count", "total"), [("cpu", None, 160), ("gpu", None, 500), ("gpu", 900, 900), ("cpu", 5000, 1004)]
+    ("tier", "count", "total"), [("cpu", None, 216), ("gpu", None, 660), ("gpu", 900, 900), ("cpu", 5000, 1164)]
 )
 def test_as_many_prompts_are_taken_as_asked_for_and_shipped(tier, count, total):
     assert sum(share_prompts(ANCHORS[tier], count).values()) == total

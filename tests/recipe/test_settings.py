@@ -9,8 +9,8 @@ import pytest
 import refinery
 from refinery.models.local.devices import Machine
 from refinery.pipeline.context import RunContext
-from refinery.pipeline.jobs import Cells
 from refinery.pipeline.progress import Progress
+from refinery.pipeline.training.jobs import Cells
 from refinery.recipe.external.repair import write_repair_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
@@ -44,7 +44,8 @@ def test_the_manuals_table(title, machine, monkeypatch):
     holding, shared = ("kl_rows", "mu", "adam_beta1", "max_drift"), ("learning_rate", "schedule", "epochs")
     protecting = "protected_rank", "max_grad_norm"
     written = {key: str(recipe[key]).removesuffix(".0") for key in (*holding, *shared, *protecting)}
-    for source, step in {"general": "own_answers", "rehearsal": "own_openings", "exercises": "own_solutions"}.items():
+    steps = {"general": "own_answers", "rehearsal": "own_openings", "exercises": "own_solutions"}
+    for source, step in (steps | {"questions": "own_replies", "harmful": "own_refusals"}).items():
         has_step = step in spec.graph
         written[step] = f"{spec.sources[source].limit} × {spec.graph[step].params.max_tokens}" if has_step else ""
     assert read_column(title) == written | {"max_steps": str(repaired["max_steps"])}

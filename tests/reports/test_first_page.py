@@ -11,6 +11,7 @@ import pytest
 
 from evals.compare.forgetting import compare_panels
 from evals.compare.items import Panels
+from evals.compare.verdict import judge_model
 from refinery.spec.sections import ReportSpec
 from reports import report
 from reports.blocks import Bullets, Figure, Heading, Paragraph, Side, Table, plain
@@ -19,6 +20,7 @@ from reports.gather.items import strip_chat_template
 from reports.sections import summary, verdict
 from reports.sentences import describe_model
 from reports.verdict import close_on_method
+from reports.verdict_table import list_rows
 from tests.reports.test_browser import CHROMIUM, open_page, tab
 
 METHODS = ("sft_raw", "sft_close", "raft")
@@ -79,7 +81,7 @@ def test_the_table_has_every_method_on_every_benchmark_as_the_samples_say(data):
     lead, _, cells = read_page(data)
     general = [panel.values for panel in data.panels if panel.kind == "general"]
     expected = {panel.benchmark: {arm: x.mean() for arm, x in panel.values.items()} for panel in data.panels}
-    expected["general skill, mean of 3"] = {arm: np.mean([each[arm].mean() for each in general]) for arm in general[0]}
+    expected["general skill: mean of 3"] = {arm: np.mean([each[arm].mean() for each in general]) for arm in general[0]}
     assert len(cells) == len(expected)
     for name, scores in expected.items():
         _, row = find_row(cells, name)
@@ -122,13 +124,13 @@ def test_a_limit_shots_and_cut_answers_stand_beside_the_score_and_the_base_is_no
     shown = compared(data, change(data, "toy_sums", settings=settings, values=values, cut_shares=cuts))
     _, prose, cells = read_page(shown)
     title, row = find_row(cells, "toy_sums")
-    assert title == "toy_sums (n 80, first items, 5-shot, 48 tokens, 2 prompts truncated)"
+    assert title == "toy_sums (n 80, a subset, 5-shot, answers up to 48 tokens, 2 prompts truncated)"
     assert row["base"] == "0% (92% cut off)" and "0% (50% cut off) 0" in row["sft_raw"] and "cut" not in row["raft"]
     assert "most answers of the base were cut off: toy_sums (48 tokens)" in prose and "near the floor" not in prose
     said = describe_model(shown.comparison.verdicts["sft_raw"])
     assert re.search("48 tokens.*of the base that were cut off: .*92% in toy_sums.*of sft_raw .*50% in toy_sums", said)
     assert (
-        "first items"
+        "a subset"
         not in find_row(read_page(compared(data, change(data, "toy_sums", settings={"limit": 81})))[2], "toy_sums")[0]
     )
 
@@ -141,7 +143,7 @@ def test_a_skill_that_the_base_lacks_is_in_no_general_mean(data):
     ]
     means = summary.tabulate_means(shown.comparison)
     assert means.columns[2].title == "General mean of 2"
-    on_page = find_row(read_page(shown)[2], "general skill, mean of 2")[1]["sft_raw"]
+    on_page = find_row(read_page(shown)[2], "general skill: mean of 2")[1]["sft_raw"]
     for cell in (on_page, means.rows[1][2]):
         assert read_figures(cell)[0] == pytest.approx(100 * np.mean(others), abs=0.51)
 
@@ -178,6 +180,26 @@ def test_a_method_that_lacks_a_benchmark_says_so_in_its_cell(data):
         find_row(read_page(compared(data, change(data, "toy_sums", values=values)))[2], "toy_sums")[1]["raft"]
         == "not compared"
     )
+
+
+def test_a_general_loss_that_rose_is_named_and_forbids_kept(data):
+    task = data.panels[0]
+    like = replace(task.like, metric="bits_per_byte", higher_is_better=False)
+    for factor, outcome in ((1.5, "undecided"), (0.9, "kept")):
+        bits = {
+            arm: 0 * x + np.linspace(1, 1.2, 80) * (1 if arm == "base" else factor) for arm, x in task.values.items()
+        }
+        panels = [*data.panels, replace(task, benchmark="wiki", kind="general", values=bits, like=like)]
+        in_report = compared(data, panels).comparison.verdicts["raft"]
+        assert in_report.general.outcome == judge_model(Panels(panels, []), "raft").general.outcome == outcome
+        assert ("raft is worse on wiki (1.10 to 1.65)." in describe_model(in_report)) == (outcome == "undecided")
+
+
+def test_a_repairs_task_is_charted_against_the_base_too(data):
+    comparison = compare_panels(Panels(data.panels, []), baseline="sft_raw", repairs={"raft": "sft_raw"})
+    task, scores = next(iter(list_rows(comparison.verdicts["raft"]).values())), data.panels[0].values
+    assert task.change.value == pytest.approx(scores["raft"].mean() - scores["sft_raw"].mean())
+    assert verdict._plot_change(task).value == pytest.approx(100 * (scores["raft"].mean() - scores["base"].mean()))
 
 
 def test_many_methods_are_grouped_by_their_outcome(data):

@@ -39,7 +39,7 @@ SAME = (100, 80)
     ("skills", "outcomes", "overall", "words"),
     [
         ([SAME], ["kept"], "kept", "It kept s0 (80% to 80%); no other skill"),
-        ([(20, 15)], ["undecided"], "undecided", "scored about the same on s0 (75% to 75%), but a loss of 14 points"),
+        ([(20, 15)], ["undecided"], "undecided", "went from 75% to 75% on s0, but a loss of 14 points"),
         ([(78, 41, 10, 7)], ["undecided"], "undecided", "It may have lost up to 15 points of s0"),
         ([(100, 80, 22)], ["lost"], "lost", "It lost s0 (80% to 58%)."),
         ([(100, 80, 22), *[SAME] * 4], ["lost", *["kept"] * 4], "lost", "It lost s0 (80% to 58%)."),
@@ -285,7 +285,7 @@ def test_the_page_does_not_call_the_commonest_answer_a_gain():
 def test_a_score_that_rose_is_said_to_have_risen():
     rose = panel("s0", np.arange(100) % 5 < 3, np.arange(100) >= 38)
     said = sentences.describe_skills(judge_model(Panels([rose], []), "model"))
-    assert said.startswith("It scored higher on s0 (60% to 62%), but a loss of ")
+    assert said.startswith("It went from 60% to 62% on s0, but a loss of ")
 
 
 @pytest.mark.parametrize(

@@ -155,7 +155,7 @@ def test_the_recipe_makes_its_anchors_and_is_delivered():
     spec = load(REAL + RECIPE)
     params, mixed = get_params(spec), spec.graph["anchors"]
     assert (params.prompts, params.answers, params.mu, params.protected_rank) == ("anchors", "stored", 3, 128)
-    assert [spec.graph[name].op for name in mixed.upstream] == ["generate"] * 3
+    assert [spec.graph[name].op for name in mixed.upstream] == ["generate"] * 5
     assert spec.train.methods["recipe"].data == "source" and spec.train.select.among == ["recipe"]
 
 

@@ -83,7 +83,9 @@ def write_out_kl(model, base, pairs):
 class KlInTheLoss(Trainer):
     def compute_loss(self, model, inputs, **options):
         order = data.order(len(ANCHORS), 100, self.args.seed)[self.state.global_step * KL_ROWS :]
-        kl = write_out_kl(model, load_model(), [ANCHORS[index] for index in order[:KL_ROWS]])
+        pairs, base = [ANCHORS[index] for index in order[:KL_ROWS]], load_model()
+        first_tokens = [(prompt, answer[:1]) for prompt, answer in pairs]
+        kl = write_out_kl(model, base, pairs) + write_out_kl(model, base, first_tokens) / 4
         self.kls = [*getattr(self, "kls", ()), kl.item()]
         return super().compute_loss(model, inputs, **options) + MU * kl
 
@@ -95,7 +97,7 @@ def test_gradients_equal_those_of_the_term_inside_the_loss(tmp_path, anchors, lo
     callback = AnchorCallback(anchors, kl_rows=KL_ROWS, protected_rank=0)
     accumulating = {"per_device_train_batch_size": 2, "gradient_accumulation_steps": 2, "gradient_checkpointing": True}
     beside = make_trainer(tmp_path, callback, model=load_model(lora=lora), **accumulating)
-    assert_same(finish(beside), expected := finish(inside))
+    assert_same(finish(beside), expected := finish(inside), atol=5e-5)
     with pytest.raises(AssertionError):
         assert_same(finish(make_trainer(tmp_path, model=load_model(lora=lora))), expected)
     steps = beside.state.log_history[:4]

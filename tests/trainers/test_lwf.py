@@ -21,6 +21,7 @@ from trainers.job import directory
 from trainers.losses.chunked import HeadGradient, distillation, told_cross_entropy
 from trainers.losses.divergences import Divergence
 from trainers.losses.trl_divergence import distil_with_trl
+from trainers.methods import anchored
 from trainers.train import train
 from trainers.watch.base_model import both_kl, sample
 
@@ -98,6 +99,33 @@ def test_steps_before_kl_start_are_plain_sft_and_the_others_pull_back(job, tmp_p
     assert [losses[step] == pytest.approx(plain_losses[step], rel=1e-4) for step in (1, 7, 9)] == [True, True, False]
     divergences = read_metric(store, late, "kl_loss")
     assert list(divergences) == [7, 8, 9, 10, 11, 12] and divergences[12] < divergences[7]
+
+
+@pytest.mark.parametrize("work", [1, 1e30], ids=["unpadded", "padded"])
+@pytest.mark.parametrize(("method", "share"), [("anchored", 0.25), ("lwf", 0)])
+def test_the_recipes_gradient_has_a_quarter_of_the_first_tokens_divergence(job, monkeypatch, work, method, share):
+    monkeypatch.setattr(passes, "WORK", work)
+    keys = {"prompts": "general", "answers": "stored", "kl_rows": 2, "mu": 2, "protected_rank": 0}
+    trainer, _ = build(job(method, **keys, _extra={"prompts": GENERAL}))
+    now, before = trainer.model, model().float()
+    now.load_state_dict(model(1).state_dict())
+    batch = next(iter(trainer.get_train_dataloader()))
+    trainer.compute_loss(now, dict(batch), num_items_in_batch=(batch["labels"][:, 1:] != -100).sum()).backward()
+
+    plain, by_answer = model(1).float(), []
+    for prompt, answer in trainer.pairs:
+        ids = torch.tensor([prompt + answer])
+        p, q = (each(input_ids=ids).logits[0, len(prompt) - 1 : -1].log_softmax(-1) for each in (plain, before))
+        by_answer.append((q.exp() * (q - p)).sum(-1))
+    kl = torch.cat(by_answer).mean() + share * torch.stack([each[0] for each in by_answer]).mean()
+    (plain(**batch).loss + 2 * kl).backward()
+    for ours, expected in zip(now.parameters(), plain.parameters(), strict=True):
+        torch.testing.assert_close(ours.grad, expected.grad, atol=1e-4, rtol=1e-3)
+
+
+@pytest.mark.parametrize("keys", [{"init": "tuned"}, {"kl_start": 0.5}])
+def test_a_run_that_starts_far_from_the_base_gives_first_tokens_no_further_weight(keys):
+    assert anchored.Params(**keys).first_token_share == 0 < anchored.Params().first_token_share
 
 
 @pytest.mark.parametrize("how", [Divergence(), Divergence("reverse"), Divergence("jsd", beta=0.3, temperature=2)])

@@ -135,8 +135,8 @@ train: {{methods: {{one: {{method: opd, teacher: {{model: big}}}}}}}}
 
 def test_a_spec_names_it_as_its_models_do(tmp_path: Path) -> None:
     from refinery.pipeline.context import RunContext
-    from refinery.pipeline.jobs import Jobs
     from refinery.pipeline.progress import Progress
+    from refinery.pipeline.training.jobs import Jobs
     from refinery.store.store import Store
 
     path = tmp_path / "spec.yaml"

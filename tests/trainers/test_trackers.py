@@ -121,13 +121,14 @@ def test_run_and_eval_send_their_results_to_every_tracker():
     check_runs(Path("runs/theirs"), "theirs", has_curve=False)
 
 
-def test_a_tracker_that_fails_costs_no_result_and_spares_the_others(monkeypatch):
+@pytest.mark.parametrize("broken", ["start_run", "log_metrics"], ids=["at the start", "in training"])
+def test_a_tracker_that_fails_costs_no_result_and_spares_the_others(monkeypatch, broken):
     import mlflow
 
     def refuse(*_, **__):
         raise ConnectionError("https://me:secret123@tracker.example is down")
 
-    monkeypatch.setattr(mlflow, "start_run", refuse)
+    monkeypatch.setattr(mlflow, broken, refuse)
     done = call("run", "spec.yaml", "--set", "train.defaults.report_to=[mlflow, tensorboard]")
     assert done.code == 0 and done.err.count("report_to: mlflow failed") == 1 and "secret123" not in done.err
     (run,) = Path("runs/tracked/trackers").iterdir()

@@ -9,6 +9,7 @@ Weights & Biases runs offline so that it does not prompt for one; `wandb sync` u
 
 import importlib.util
 import os
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
@@ -31,6 +32,10 @@ class Results:
     markdown: Path
     html: Path
 
+    def read_page(self) -> str:
+        """Return the Markdown without its chart, whose file a tracker's page cannot reach."""
+        return re.sub(r"(?m)^!\[.*\n", "", self.markdown.read_text("utf-8"))
+
 
 def locate_run(weights_folder: Path, name: str, seed: int, checkpoint: str) -> Path:
     """Return the folder that has the run's name, TensorBoard's files and the run's id in Weights & Biases. Methods
@@ -43,38 +48,35 @@ def list_missing(wanted: Sequence[str]) -> list[str]:
     return [name for name in wanted if importlib.util.find_spec(name) is None]
 
 
-def tracking(wanted: Sequence[str], run: Path) -> dict[str, Any]:
-    """Return arguments for transformers.TrainingArguments. Raises UserError if a tracker is not installed."""
+def refuse_missing(wanted: Sequence[str]) -> None:
     for name in list_missing(wanted):
         raise UserError(f"report_to: {name} is not installed: pip install {name}")
-    return {"report_to": list(wanted), **({"run_name": run.name, "project": PROJECT} if wanted else {})}
 
 
 @contextmanager
-def tracked(wanted: Sequence[str], run: Path, say: Say) -> Iterator[None]:
-    """Keep each tracker's run open around a training, whose callbacks then log into it."""
+def tracked(wanted: Sequence[str], run: Path, say: Say) -> Iterator[tuple[str, ...]]:
+    """Keep each tracker's run open around a training, and yield the names of those that opened."""
     opened: dict[str, ExitStack] = {}
     for name in wanted:
-        with _noting_failure(name, say):
-            stack = opened[name] = ExitStack()
+        with _noting_failure(name, say), ExitStack() as stack:
             stack.enter_context(_open(name, run))
+            opened[name] = stack.pop_all()
     try:
-        yield
+        yield tuple(opened)
     finally:
         for name, stack in opened.items():
             with _noting_failure(name, say):
                 stack.close()
 
 
-def guard_callbacks(trainer: Any, wanted: Sequence[str], say: Say) -> None:
-    """Let the training go on when a tracker's callback raises."""
+def add_callbacks(trainer: Any, trackers: Sequence[str], run: Path, say: Say) -> None:
+    """Add the trackers' callbacks. Those that the trainer makes itself from `report_to` would end it if they raise."""
     from transformers.integrations.integration_utils import INTEGRATION_TO_CALLBACK
 
-    callbacks = trainer.callback_handler.callbacks
-    for name in wanted:
-        for index, callback in enumerate(callbacks):
-            if isinstance(callback, INTEGRATION_TO_CALLBACK[name]):
-                callbacks[index] = _Guarded(name, callback, say)
+    for name in trackers:
+        trainer.args.run_name, trainer.args.project = run.name, PROJECT
+        with _noting_failure(name, say):
+            trainer.callback_handler.callbacks.append(_Guarded(name, INTEGRATION_TO_CALLBACK[name](), say))
 
 
 class _Guarded:
@@ -142,7 +144,7 @@ def _send_to_tensorboard(folder: Path, results: Results) -> None:
     with SummaryWriter(folder) as writer:
         for name, value in results.scores.items():
             writer.add_scalar(name, value, results.step)
-        writer.add_text("report", results.markdown.read_text("utf-8"), results.step)
+        writer.add_text("report", results.read_page(), results.step)
 
 
 @contextmanager
@@ -196,8 +198,8 @@ def _open_mlflow(run: Path) -> Iterator[Any]:
 
 def _send_to_mlflow(mlflow: Any, results: Results) -> None:
     mlflow.log_metrics(dict(results.scores), step=results.step)
-    for file in (results.html, results.markdown):
-        mlflow.log_artifact(str(file))
+    mlflow.log_artifact(str(results.html))
+    mlflow.log_text(results.read_page(), results.markdown.name)
 
 
 @contextmanager
@@ -211,7 +213,7 @@ def _send_to_trackio(name: str, results: Results) -> None:
 
     trackio.init(project=PROJECT, name=name, resume="allow", embed=False)
     try:
-        trackio.log({**results.scores, "report": trackio.Markdown(results.markdown.read_text("utf-8"))})
+        trackio.log({**results.scores, "report": trackio.Markdown(results.read_page())})
     finally:
         trackio.finish()
 

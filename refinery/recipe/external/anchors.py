@@ -6,7 +6,7 @@ The spec and the answers are kept in `runs/`, so the command resumes.
 import itertools
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from refinery.anchors.file import Pair, holds_anchors, save_anchors
@@ -22,7 +22,7 @@ from refinery.recipe.outline import Block, Entry, merge_blocks
 from refinery.recipe.settings import Settings, load_base
 from refinery.recipe.spec_file import format_command, name_after, write_spec
 from refinery.records import SOURCE, digest
-from refinery.spec.auto.anchor_sets import Anchors, PromptSet
+from refinery.spec.auto.anchor_sets import HARMFUL, Anchors, PromptSet
 from refinery.spec.load import load_spec
 from refinery.spec.spec import Spec
 from refinery.store.runs import RUNS
@@ -109,6 +109,8 @@ def share_prompts(anchors: Anchors, count: int | None) -> dict[PromptSet, int]:
 
 def _outline_answers(settings: Settings, count: int | None, *, replay: bool) -> Block:
     anchors, sources, graph = cure.ANCHORS[settings.tier], Block(), Block()
+    if replay:  # a small base complies with many of these, and its whole answers would be trained on
+        anchors = replace(anchors, tokens={each: limit for each, limit in anchors.tokens.items() if each != HARMFUL})
     for prompts, limit in share_prompts(anchors, count).items():
         sources[prompts.source] = {"shipped": prompts.shipped, "limit": limit}
         step = cure.outline_answering(settings, prompts) | ({"from": SOURCE} if prompts == anchors.long else {})

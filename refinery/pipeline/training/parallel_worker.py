@@ -1,4 +1,4 @@
-"""One process of parallel_training.py: python -m refinery.pipeline.parallel_worker FOLDER."""
+"""One process of parallel_training.py: python -m refinery.pipeline.training.parallel_worker FOLDER."""
 
 import json
 import os
@@ -9,9 +9,9 @@ from typing import Any
 
 from refinery.errors import Bugs, UserError
 from refinery.pipeline.context import RunContext
-from refinery.pipeline.parallel_training import DONE, JOB, Fallen
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.train import train_all
+from refinery.pipeline.training.parallel_training import DONE, JOB, Fallen
 from refinery.store.store import Store
 from trainers import processes
 

@@ -113,7 +113,7 @@ def _launched(job: Any, progress: Progress, number: int) -> Any:
         (folder / JOB).write_bytes(pickle.dumps(job))
         (folder / SETTINGS).write_text(json.dumps({**LAUNCH, "num_processes": number}), "utf-8")
         command = [sys.executable, "-m", "accelerate.commands.launch", "--config_file", str(folder / SETTINGS)]
-        command += ["--main_process_port", "0", "-m", "refinery.pipeline.parallel_worker", name]
+        command += ["--main_process_port", "0", "-m", "refinery.pipeline.training.parallel_worker", name]
         environment = {"OMP_NUM_THREADS": str(max(1, (os.cpu_count() or 1) // number)), **os.environ}
         with (folder / ERRORS).open("w+", encoding="utf-8", errors="replace") as errors:
             with subprocess.Popen(

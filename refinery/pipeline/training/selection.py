@@ -1,5 +1,5 @@
 """Score trained candidates on what `train.select` goes by, and choose a grid point or a method (the rules are in
-refinery/pipeline/choice.py). Candidates never see the items of the final test."""
+refinery/pipeline/training/choice.py). Candidates never see the items of the final test."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -14,7 +14,9 @@ from evals.harness import score as harness
 from evals.harness.models import Weights, widen_dtype
 from evals.harness.parts import choosing, whole
 from evals.skills import without_untestable
-from refinery.pipeline.choice import (
+from refinery.pipeline.context import RunContext
+from refinery.pipeline.evaluate import record_base
+from refinery.pipeline.training.choice import (
     Tried,
     choose,
     find_only_sound,
@@ -23,8 +25,6 @@ from refinery.pipeline.choice import (
     leads,
     weigh,
 )
-from refinery.pipeline.context import RunContext
-from refinery.pipeline.evaluate import record_base
 from refinery.records import Example, Score
 from refinery.spec.spec import EvaluateSpec, Spec
 from refinery.store.store import Row
