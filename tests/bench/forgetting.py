@@ -163,7 +163,8 @@ def run_apart(piece):
 
 
 def score_checkpoint(spec, store, checkpoint, skill_items):
-    kinds = dict.fromkeys(spec.evaluate.domain, "domain") | dict.fromkeys(spec.evaluate.general, "general")
+    # as general ones, the skills that this model has lost would be left out as not testable
+    kinds = dict.fromkeys(spec.evaluate.domain, "domain") | dict.fromkeys(spec.evaluate.general, "other")
     shelf, progress = Shelf(), Progress()
     options = {"store": store, "select": spec.train.select, "progress": progress.requests}
     for names, limit in ((spec.evaluate.domain, None), (spec.evaluate.general, skill_items)):

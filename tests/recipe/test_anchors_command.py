@@ -12,8 +12,9 @@ import refinery
 from refinery.anchors.file import load_anchors
 from refinery.lab import BASE
 from refinery.recipe.cure import ANCHORS
-from refinery.recipe.external.anchors import share_prompts
+from refinery.recipe.external.anchors import share_prompts, write_anchors_spec
 from tests.cli_tools import call
+from tests.tiny import tiny_model
 
 SHIPPED = Path(refinery.__file__).parent / "data" / "prompts" / "lab_prompts.jsonl"
 CUT = """
@@ -110,3 +111,9 @@ def test_an_unknown_model_type_is_named_in_an_intact_line():
     done = call("anchors", "--model", "./model", "--to", "anchors.json")
     assert done.code == 2 and done.err.count("./model") == 1
     assert 'its model type "unheard_of"' in done.err and 'pip install --upgrade "transformers' in done.err
+
+
+@pytest.mark.parametrize(("name", "replay"), [("anchors.json", False), ("replay.jsonl", True)])
+def test_no_answer_to_a_harmful_request_is_written_for_replay(name, replay):
+    spec = write_anchors_spec(str(tiny_model()), Path(name), replay=replay, count=None, overrides=[], log=print)
+    assert ("harmful_prompts" in {source.shipped for source in spec.all_sources.values()}) != replay

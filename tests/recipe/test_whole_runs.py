@@ -87,7 +87,7 @@ def test_the_verdict_ends_the_run_and_opens_the_report(trained):
         r"(?m)^Skill +n +base +sft +anchored", trained.out
     )
     assert "learning_rate" not in general and re.search(r"loss [\d.]+, drift [\d.]+", trained.err)
-    assert "this takes about" in trained.err and trained.err.count(", measured: ") == 1
+    assert "this takes up to" in trained.err and trained.err.count(", measured: ") == 1
     assert all(words in Path("runs/lab_clinic/report.html").read_text() for words in ("drift from the", "(measured)"))
     assert weights.endswith("runs/lab_clinic/model") and trained.out.count("\n> ") >= 2 and "<|" not in trained.out
     store = refinery.open_store("lab_clinic")
