@@ -13,7 +13,7 @@ Result = SkillResult | TaskResult
 WORDS = {"lost": "LOST", "not testable": "untestable", "no gain shown": "undecided", "commonest": "undecided"}
 """The outcomes that are not shown under their own name."""
 MEANINGS = {
-    "undecided": " Undecided: these items do not settle it.",
+    "undecided": " Undecided: these items do not settle it, given that one of many scores may move by chance.",
     "untestable": " Untestable: the base scores too near guessing to show a loss, so it is in no mean.",
 }
 THE_TASK, GENERAL = "the task", "general skill"

@@ -16,7 +16,7 @@ import numpy as np
 
 from evals.compare.comparable import alike, counting, grouped, judge
 from evals.harness.parts import MEAN_ITEMS, STAGED, whole
-from evals.skills import EVERYDAY, SKILLS, find_untestable, is_near_floor
+from evals.skills import EVERYDAY, OPENING_DECIDES, SKILLS, find_untestable, is_near_floor
 from refinery.errors import UserError
 from refinery.models.replies import without_thinking
 from refinery.records import Score
@@ -309,7 +309,8 @@ def _read_base_scores(first: Arm, kinds: Mapping[str, str]) -> list[Score]:
 
 def _find_cutting_limits(scores: Sequence[Score], untestable: Mapping[str, float]) -> dict[str, int]:
     cuts = {score.benchmark: score for score in scores if score.metric == "cut"}
-    low = {name: cuts.get(f"{ANSWERS}/{name}") for name, score in untestable.items() if is_near_floor(score)}
+    names = [name for name, score in untestable.items() if is_near_floor(score) and name not in OPENING_DECIDES]
+    low = {name: cuts.get(f"{ANSWERS}/{name}") for name in names}
     return {name: cut.settings.get("max_tokens") or 0 for name, cut in low.items() if cut and cut.value > 0.5}
 
 

@@ -20,9 +20,9 @@ def check_later_stages(
     is_training = any(pending_methods(point.spec, store, stages) for point in spec.points)
     if is_training or "report" in stages:
         yield from _check_trackers(spec)
-    _, missing, cure = libraries(spec, [stage for stage in stages if is_training or stage != "train"])
-    if missing:
-        yield Finding("fail", "libraries", f"not installed: {', '.join(missing)}", cure)
+    if libraries(spec, [stage for stage in stages if is_training or stage != "train"])[1]:
+        _, missing, cure = libraries(spec)  # of all stages, so that one command installs them
+        yield Finding("fail", "libraries", f"not installed: {', '.join(missing)}: {cure}")
         return
     yield from check_memory(spec, store, stages, processes)
     yield from check_host(spec, store, stages)

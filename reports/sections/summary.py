@@ -37,8 +37,8 @@ def list_notes(data: ReportData) -> list[str]:
     """Return what was left out, and what limits the comparison."""
     notes = [*data.notes, *_warn_of_strict_checks(data)]
     if data.comparison:
+        notes = [*_warn_of_few_seeds(data.comparison), *notes]
         notes += [f"{note.removesuffix('.')}." for note in data.comparison.notes]
-        notes += _warn_of_few_seeds(data.comparison)
     return list(dict.fromkeys(notes))
 
 

@@ -114,7 +114,7 @@ def _show_answers(example: Example, arms: Sequence[str]) -> Side:
 
 
 def _list_next_steps(data: ReportData, closing: Closing, verdicts: Sequence[ModelVerdict]) -> list[Text]:
-    steps: list[Text] = [*closing.advice]
+    steps: list[Text] = [_mark_commands(advice) for advice in closing.advice]
     if closing.folder:
         steps.append([f"Try {closing.verdict.model}: its weights are in ", Mono(str(closing.folder)), "."])
         verdicts = [closing.verdict]
@@ -126,6 +126,11 @@ def _list_next_steps(data: ReportData, closing: Closing, verdicts: Sequence[Mode
     elif undecided and data.spec.evaluate and data.spec.evaluate.skill_items == "few":
         steps.append(["To settle what is undecided, ask more items: ", Mono("evaluate.skill_items: all"), "."])
     return [*steps, ["Read more of the answers with ", Mono("refinery view"), "."]]
+
+
+def _mark_commands(advice: str) -> list[Span]:
+    """Advice is written for a terminal, with its commands in backticks."""
+    return [Mono(part) if place % 2 else part for place, part in enumerate(advice.split("`"))]
 
 
 def _needs_items(row: Row, verdict: ModelVerdict) -> bool:
