@@ -1,5 +1,6 @@
 """The settings that docs/recipe.md states are those of the written specs."""
 
+import json
 import re
 from dataclasses import replace
 from pathlib import Path
@@ -87,6 +88,27 @@ def test_validation_is_read_unless_the_answers_are_reworded(is_reworded, read, m
     monkeypatch.setattr(RunContext, "examples", lambda *_: rows)
     (job,) = Cells(spec, RunContext(Store(spec.store_path), "", Progress())).cell("sft", 0, {}).jobs
     assert list(job.validation) == rows[:read]
+
+
+@pytest.mark.parametrize(
+    ("query", "is_read"),
+    [
+        ("SELECT * FROM source ORDER BY id LIMIT 9", True),
+        ("SELECT * REPLACE (upper(answer) AS answer) FROM source", False),
+    ],
+    ids=["rows left out", "answers edited"],
+)
+def test_the_sources_validation_rows_end_the_training_on_a_part_of_its_rows(query, is_read):
+    source = {"path": write_rows("rows.jsonl", worked()), "split": {"train": 0.75, "validation": 0.25}}
+    step = {"op": "sql", "from": "source", "query": query}
+    train = {"methods": {"sft": {"method": "sft", "data": "cleaned"}}}
+    keys = {"model": "lab", "source": source, "graph": {"cleaned": step}, "train": train}
+    Path("spec.yaml").write_text(json.dumps(keys))
+    spec = refinery.load_spec("spec.yaml")
+    run = RunContext(refinery.run(spec, ["refine"]), "", Progress())
+    (job,) = Cells(spec, run).cell("sft", 0, {}).jobs
+    held_out = run.examples(spec, "source", "validation")
+    assert held_out and list(job.validation) == (held_out if is_read else [])
 
 
 @pytest.mark.parametrize(("is_rewritten", "epochs", "trained"), [(True, 5, 2), (True, 1, 1), (False, 5, 5)])

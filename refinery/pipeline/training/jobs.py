@@ -139,9 +139,20 @@ class Jobs:
 
     def _validation(self, step: str, params: TrainParams) -> list[Example]:
         """Steps reword training rows alone, and the references' loss says little about a model that learns others."""
-        if getattr(params, "end_by", "loss") != "loss":
-            return self.rows(step, "validation") or (self.rows(SOURCE, "validation") if self.spec.source else [])
-        return [] if self._is_rewritten(step) else self.rows(step, "validation")
+        ends_by_loss = getattr(params, "end_by", "loss") == "loss"
+        if ends_by_loss and self._is_rewritten(step):
+            return []
+        own = self.rows(step, "validation")
+        if own or not self.spec.source:
+            return own
+        if ends_by_loss and not self._is_part_of_source(step):
+            return []
+        return self.rows(SOURCE, "validation")
+
+    def _is_part_of_source(self, step: str) -> bool:
+        """Whether the step only leaves rows out, so that the source's validation rows are like those that it keeps."""
+        texts = {row.id: (row.prompt, row.answer) for row in self.rows(SOURCE, "train")}
+        return all(texts.get(row.id) == (row.prompt, row.answer) for row in self.rows(step, "train"))
 
     def _limit_epochs(self, step: str, params: TrainParams) -> TrainParams:
         """The job holds the outcome alone, so that two ways to the same training share a checkpoint."""
