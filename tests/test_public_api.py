@@ -19,7 +19,7 @@ SURFACE = {
         init(rows,model,*,to='.',test=None,answers=None,prompt_column=None,answer_column=None,
             prompt=None,answer=None,instruction=None,system=None,rewrite=None,judge=None,judge_url=None,
             overrides=(),log=to_stderr,baseline=True,clean=None,aim=None,writer=None,writer_url=None,
-        purpose=None,dry_run=False,methods=None,seeds=None,earlier=None)
+        purpose=None,dry_run=False,methods=None,seeds=None,earlier=None,curves=False)
         load_plugin(path) load_spec(path,overrides=(),*,files=True) open_store(path) plan(spec)
         refine(rows,model,**options)
         repair(tuned,base,*,rows=None,out=None,progress=None,**options)

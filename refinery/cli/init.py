@@ -106,6 +106,7 @@ def init(
     writer_url: options.WriterUrl = None,
     purpose: options.Purpose = None,
     methods: options.Methods = None,
+    curves: options.Curves = None,
     seeds: options.Seeds = None,
     earlier: options.EarlierRows = None,
 ) -> None:

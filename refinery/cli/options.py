@@ -117,6 +117,13 @@ Methods = Annotated[
         "lora, osf, sft_refined, or any other method.",
     ),
 ]
+Curves = Annotated[
+    bool | None,
+    typer.Option(
+        "--curves",
+        help="With --methods: try each at three rates and three stops, and compare them at the same task score.",
+    ),
+]
 Seeds = Annotated[int | None, typer.Option("--seeds", min=1, help="Training runs of each method. Default: 1.")]
 EarlierRows = Annotated[
     str | None,
@@ -162,7 +169,7 @@ FailUnless = Annotated[
 ROW_OPTIONS = (
     *("test", "answers", "prompt_column", "answer_column", "prompt", "answer", "instruction", "system"),
     *("rewrite", "judge", "judge_url", "baseline", "clean", "aim", "writer", "writer_url", "purpose"),
-    *("methods", "seeds", "earlier"),
+    *("methods", "curves", "seeds", "earlier"),
 )
 
 

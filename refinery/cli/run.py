@@ -76,6 +76,7 @@ def run(
     purpose: options.Purpose = None,
     dry_run: options.DryRun = False,
     methods: options.Methods = None,
+    curves: options.Curves = None,
     seeds: options.Seeds = None,
     earlier: options.EarlierRows = None,
 ) -> None:

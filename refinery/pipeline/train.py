@@ -84,6 +84,10 @@ class StepLine:
         self.update(done, total, f"loss {loss:.3f}{self.drift}")
 
 
+class LeftOut(Exception):
+    """A compared method is not worth training. That is a finding, and no failure of the run."""
+
+
 class Training:
     """Trains what one point of the matrix asks for."""
 
@@ -106,17 +110,25 @@ class Training:
         """Tune and train every method with every seed. Raises UserError if the rows or the base model are missing."""
         _ = self.cells.base
         for name in self.plan.methods:
-            before = len(self.failed)
-            chosen = self._tune(name) if self.plan.tune else {}
-            for seed in self.plan.seeds:
-                if chosen is None:
-                    self._note(name, seed, "", " ".join(self.failed[before:]))
-                    continue
-                cell = self.cells.cell(name, seed, chosen)
-                trained = self._train(cell, self._label("train", cell))
-                self.done += [cell] if trained else []
-                self._note(name, seed, fingerprint(cell.jobs[-1]), "" if trained else self.failed[-1])
+            try:
+                self._train_method(name)
+            except LeftOut as reason:
+                self.say.note(f"warning: {name} is {reason}")
+                for seed in self.plan.seeds:
+                    self._note(name, seed, "", str(reason))
         self.choices = self._choose_method()
+
+    def _train_method(self, name: str) -> None:
+        before = len(self.failed)
+        chosen = self._tune(name) if self.plan.tune else {}
+        for seed in self.plan.seeds:
+            if chosen is None:
+                self._note(name, seed, "", " ".join(self.failed[before:]))
+                continue
+            cell = self.cells.cell(name, seed, chosen)
+            trained = self._train(cell, self._label("train", cell))
+            self.done += [cell] if trained else []
+            self._note(name, seed, fingerprint(cell.jobs[-1]), "" if trained else self.failed[-1])
 
     def give_up(self, why: str) -> None:
         """Note that this point failed as a whole. What it had trained before stays valid."""
@@ -181,10 +193,12 @@ class Training:
             try:
                 if is_new:
                     self.run.note_once(f"training on {describe_device(dtype=job.params.dtype)}")
-                if processes.first():
-                    self._gate(job)
+                if weakness := processes.shared(partial(self._gate, job)):
+                    self._heed_weak_teacher(cell, job, weakness)
                 self.say.doing = f"the first step of {words}"
                 path = train(job, line.show_step, self.run.note_once, line.show_drift)  # seeds log the same notes
+            except LeftOut:
+                raise
             except Exception as error:
                 known = isinstance(error, UserError)
                 if isinstance(error, Restart) and fallen is not None:
@@ -199,14 +213,22 @@ class Training:
                 raise parallel_training.Fallen(name, f"{words}: new processes free vLLM's memory", resumable=True)
         return path
 
-    def _gate(self, job: TrainJob) -> None:
-        """Check whether an unfinished job's teacher has anything to teach. It never stops the job."""
+    def _heed_weak_teacher(self, cell: Cell, job: TrainJob, weakness: str) -> None:
+        """Raises LeftOut for an arm of a comparison that would learn from this teacher alone."""
+        is_arm = any(cell.method == arm for arm, _ in self.point.spec.report.comparisons)
+        has_trained = any(each.method == cell.method for each in self.done)
+        if is_arm and not (job.params.SUPERVISED or has_trained or self.plan.stages):
+            raise LeftOut(f"{gate.LEFT_OUT}: {weakness}; `train.gate: off` trains it anyway")
+        self.say.note(f"warning: {' '.join(filter(None, [self.point.label, job.name]))}: {weakness}; expect no gain")
+
+    def _gate(self, job: TrainJob) -> str:
+        """Return why an unfinished job's teacher has too little to teach; "" if it has enough, or that is not known."""
         settings = self.plan.gate
         if settings is None or not gate.applies(job.method, job.params) or stands(directory(job)):
-            return
+            return ""
         question = gate.Question(job, settings, self.plan.select)
         if (name := f"{job.name} {question.fingerprint()}") in self._gates:
-            return
+            return ""
         self._gates.add(name)
         label = " ".join(filter(None, ["gate", self.point.label, job.name]))
         if not (rows := gate.known(question, self.store)):
@@ -216,9 +238,9 @@ class Training:
             except Exception as error:
                 if not isinstance(error, UserError) and not is_out_of_memory(error):
                     raise
-                return self.say.note(f"{label}: not measured: {'out of memory' if is_out_of_memory(error) else error}")
+                self.say.note(f"{label}: not measured: {'out of memory' if is_out_of_memory(error) else error}")
+                return ""
             finally:
                 self.say.update(label, 1, 1)
             self.say.note(f"{label}: {gate.sentence(rows)}")
-        if said := gate.warning(rows, settings):
-            self.say.note(f"warning: {label.removeprefix('gate ')}: {said}")
+        return gate.warning(rows, settings)

@@ -72,6 +72,7 @@ def init(
     methods: str | Sequence[str] | None = None,
     seeds: int | None = None,
     earlier: GivenRows | None = None,
+    curves: bool = False,
 ) -> Spec:
     """Write a spec that fine-tunes `model` on a file of rows, as ROWS.yaml in the folder `to`, and return it for
     `refinery.run`. If the same call has written it before, it is loaded with any edits.
@@ -87,7 +88,8 @@ def init(
     that rewords questions and answers in place of `model`. `purpose`: what the answers are rewritten for, as in
     `refinery.refine`. `methods`: names to compare with plain SFT in place of the recipe, as ROWS_methods.yaml. `seeds`:
     how many times each method is trained. `earlier`: the rows that `model` has learnt before, to be rehearsed and
-    tested, or "none"; by default those of the run that made it.
+    tested, or "none"; by default those of the run that made it. `curves`: with `methods`, try each at several rates
+    and stops, as ROWS_curves.yaml.
     Documents are first turned into questions, here and now, if there is a writer; the spec then learns those. With
     `dry_run` no request is sent, and the spec of the questions is returned as long as they need any.
     Raises UserError for unusable rows before anything is downloaded, and if another file has that name.
@@ -96,6 +98,8 @@ def init(
     compared = [] if methods is None else comparing.read_methods(methods)
     if compared and not baseline:
         raise UserError("--methods compares with plain SFT, which --no-baseline leaves out; give one of them")
+    if curves and not compared:
+        raise UserError("--curves traces the methods that --methods names, as in --methods anchored --curves")
     if seeds is not None and seeds < 1:
         raise UserError(f"--seeds {seeds}: each method is trained once at least")
     rows = provide_file(rows)
@@ -115,6 +119,7 @@ def init(
         clean=clean,
         baseline=baseline,
         methods=compared,
+        curves=curves,
         seeds=seeds,
         earlier=provide_optional_file(earlier),
         overrides=overrides,
@@ -157,12 +162,15 @@ class _Request:
     clean: bool | None
     baseline: bool
     methods: Sequence[str]
+    curves: bool
     seeds: int | None
     earlier: str | None
     overrides: Sequence[str]
 
     @property
     def spec_name(self) -> str:
+        if self.curves:
+            return f"{self.name}_curves"
         return self.name + "_methods" * bool(self.methods)
 
     @property
@@ -184,6 +192,7 @@ class _Request:
             "baseline": None if self.baseline else False,
             "purpose": self.purpose,
             "methods": ",".join(self.methods) or None,
+            "curves": self.curves or None,
             "seeds": self.seeds,
             "earlier": self.earlier,
         }
@@ -220,7 +229,7 @@ def _prepare_rows(request: _Request, log: Callable[[str], None]) -> _Prepared:
     methods, rows = request.methods, survey_rows(request.path, request.options)
     request.judge.check(rows)
     if methods:
-        comparing.check_rows(rows)
+        comparing.check_rows(rows, curves=request.curves)
     request.writer.check_url("writer")
     judge, writer = request.judge.find_at_server("judge"), request.writer.find_at_server("writer")
     rewriting = decide_rewriting(rows, judge, request.rewrite, request.purpose, writer)
@@ -258,7 +267,8 @@ def _write_requested(request: _Request, prepared: _Prepared, log: Callable[[str]
         conditions = comparing.describe_conditions(rows, settings, writer, judge)
         arms = comparing.plan_arms(request.methods, conditions, own, cleaning.last_step)
         weak_points[:] = arms.weak_points
-        return comparing.outline_comparison(own, arms, settings)
+        comparison = comparing.outline_comparison(own, arms, settings)
+        return merge_blocks(comparison, comparing.outline_curves(rows, settings)) if request.curves else comparison
 
     outline, settings = fit_outline(build, model, rows, overrides, target, rewrites=prepared.rewrites, log=log)
     write_spec(target, request.command, outline, request.path)

@@ -107,7 +107,8 @@ class SelectSpec(Section):
 class GateSpec(Section):
     """For methods whose teacher gets extra context: check before training whether the context helps the teacher
     (trainers/distill/teacher_check.py). Answers are judged as `select` says. If it does not help, a one-line warning is
-    shown; training continues either way."""
+    shown and training continues. But a method that learns from the teacher alone, such as sdft, is left out if it is
+    the first of a pair in `report.comparisons`."""
 
     rows: PositiveInt = 64
     """Number of train rows that the teacher answers, with and without the context."""

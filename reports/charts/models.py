@@ -194,18 +194,23 @@ class Trial:
     x: Span
     y: Span
     chosen: bool
+    is_on_curve: bool = True
 
 
 def grid_points(trials: Sequence[Trial], series: Mapping[str, int], labels: tuple[str, str]) -> Drawing | None:
-    """A tuning grid: each method's points joined in the order of the grid, the chosen ones ringed."""
+    """A tuning grid: each method's curve and its other points, the chosen ones ringed. Only a curve has labels."""
 
     def draw(figure: Any, width: int) -> None:
         axes = figure.subplots()
         for index in series.values():
             own = [trial for trial in trials if trial.series == index]
-            style = {"color": color(index), "linestyle": dash(index), "linewidth": 0.9, "alpha": 0.55}
-            axes.plot([t.x.value for t in own], [t.y.value for t in own], **style)
-            marks(axes, [t.x for t in own], [t.y for t in own], index, size=7)
+            style = {"color": color(index), "linestyle": dash(index), "linewidth": 1.6}
+            curve = sorted((t for t in own if t.is_on_curve), key=lambda t: t.x.value)
+            axes.plot([t.x.value for t in curve], [t.y.value for t in curve], **style)
+            marks(axes, [t.x for t in curve], [t.y for t in curve], index, size=7)
+            beaten = [t for t in own if not t.is_on_curve]
+            faint = {"color": color(index), "marker": marker(index), "linestyle": "none", "alpha": 0.35}
+            axes.plot([t.x.value for t in beaten], [t.y.value for t in beaten], markersize=5, **faint)
         for trial in trials:
             if trial.chosen:
                 ring = {"markersize": 15, "markerfacecolor": "none", "markeredgecolor": INK, "markeredgewidth": 1.3}
@@ -215,6 +220,6 @@ def grid_points(trials: Sequence[Trial], series: Mapping[str, int], labels: tupl
         axes.grid()
         axes.margins(0.12)
         legend(figure, series, width)
-        place_labels(figure, axes, [(t.x.value, t.y.value, t.label) for t in trials], size=10)
+        place_labels(figure, axes, [(t.x.value, t.y.value, t.label) for t in trials if t.is_on_curve], size=10)
 
     return chart(draw, (440, 400))

@@ -16,6 +16,7 @@ from refinery.records import Score
 from refinery.spec.spec import Spec
 from refinery.store.store import ELSEWHERE, Row, Store
 from reports.data import VALIDATION, Choice, Staged, Trial, benchmarks, is_primary
+from trainers.distill.teacher_check import LEFT_OUT
 from trainers.named_paths import CHOSEN, read_delivered
 
 if TYPE_CHECKING:
@@ -43,7 +44,10 @@ def checkpoints(store: Store, spec: Spec, notes: list[str]) -> tuple[Row | None,
         else:
             wanted = spec.train.seeds if spec.train else []
         rows = [by_seed[seed] for seed in wanted if seed in by_seed]
-        if missing := [str(seed) for seed in wanted if seed not in by_seed]:
+        errors = [cell["error"] for cell in cells if cell["method"] == name]
+        if not rows and errors and errors[0].startswith(LEFT_OUT):
+            notes.append(f"{name} is {errors[0]}.")
+        elif missing := [str(seed) for seed in wanted if seed not in by_seed]:
             lacking.setdefault(", ".join(missing), []).append(name)
         if rows:
             found[name] = rows

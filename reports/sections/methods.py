@@ -10,6 +10,7 @@ from refinery.graph.row_totals import fate
 from refinery.spec.spec import list_needed
 from reports import numbers
 from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table
+from reports.curves import describe_same_score
 from reports.data import ReportData
 from reports.sections.cost import seconds_of, time_step
 
@@ -37,7 +38,8 @@ def close_on_methods(data: ReportData) -> list[Block]:
         return []
     table, where = _tabulate(data), "The report has every benchmark, and a chart."
     where += f" Every arm's weights are in {data.spec.store_path.parent / 'models'}" if data.trained else ""
-    return [table, Paragraph(table.note, "note"), Paragraph(finding, "lead"), Paragraph(where)]
+    findings = [Paragraph(text, "lead") for text in (finding, describe_same_score(data)) if text]
+    return [table, Paragraph(table.note, "note"), *findings, Paragraph(where)]
 
 
 def describe_comparisons(data: ReportData) -> str:

@@ -1,16 +1,13 @@
-"""The tuning grid of every method: what each setting gained and lost, and which were chosen."""
+"""Each method's curve over the tuning grid, the settings that were chosen, and what it keeps at one task score."""
 
-import math
-from collections.abc import Mapping
+from collections.abc import Sequence
 
-from evals.harness.parts import choosing
-from refinery.records import Score
 from reports import numbers
 from reports.blocks import Block, Cells, Figure, Heading, Mono, Paragraph, Table
 from reports.charts import models as plots
 from reports.charts.models import Span, span
-from reports.data import VALIDATION, ReportData, Trial, is_primary
-from reports.sections.pareto import beaten
+from reports.curves import Point, find_best_scores, find_keeping_most, is_on_front, list_points, read_base
+from reports.data import VALIDATION, ReportData, Trial
 
 _ALONE = "Settings were chosen on the validation split alone, with the first seed, over the same grid for every method."
 _BOTH = (
@@ -27,7 +24,9 @@ _BEST = (
 def render(data: ReportData) -> list[Block]:
     if data.trials and data.spec.train and data.spec.train.select.by == "loss":
         return [Heading("Tuning"), _losses(data)]
-    return [Heading("Tuning"), Paragraph(f"{_rule(data)} {_BEST}"), _figure(data)] if data.trials else []
+    if not (points := list_points(data)):
+        return []
+    return [Heading("Tuning"), Paragraph(f"{_rule(data)} {_BEST}"), _figure(data, points), *_tabulate_levels(points)]
 
 
 def _losses(data: ReportData) -> Table:
@@ -54,69 +53,54 @@ def _rule(data: ReportData) -> str:
     return both if select.floor is None else f"{both} {_FLOOR.format(numbers.points(select.floor))}"
 
 
-def _figure(data: ReportData) -> Figure:
-    general = [_general(data, trial.scores) for trial in data.trials]
-    points = []
+def _figure(data: ReportData, points: Sequence[Point]) -> Figure:
+    marks = []
     rows: list[Cells] = []
-    for number, (trial, mean) in enumerate(zip(data.trials, general, strict=True), 1):
-        score = trial.scores[VALIDATION]
+    for number, point in enumerate(points, 1):
+        trial, general = point.trial, point.general
         label = " ".join(map(numbers.plain_number, trial.params.values()))
-        x = span(mean[0]) if mean else Span(float(number))  # side by side where the general mean is not known
-        points.append(plots.Trial(data.series(trial.method), label, x, span(score), trial.chosen))
+        x = span(general) if general else Span(float(number))  # side by side where the general mean is not known
+        is_on_curve = general is None or is_on_front(point, points)
+        marks.append(plots.Trial(data.series(trial.method), label, x, span(point.task), trial.chosen, is_on_curve))
         rows.append(
             {
                 "Method and settings": [Mono(trial.method), " ", Mono(_settings(trial))],
-                "Validation accuracy": numbers.score_interval(score),
-                "General mean": numbers.score_interval(mean and mean[0]),
-                "Items": f"{numbers.count(score.n)} / {numbers.count(mean[1]) if mean else '–'}",
+                "Validation accuracy": numbers.score_interval(point.task),
+                "General mean": numbers.score_interval(general),
+                "Items": f"{numbers.count(point.task.n)} / {numbers.count(general.n_items) if general else '–'}",
                 "Chosen": "yes" if trial.chosen else "no",
             }
         )
-    axes = ("general mean, %" if all(general) else "grid point", "validation accuracy, %")
+    has_general = all(point.general for point in points)
+    axes = ("general mean, %" if has_general else "grid point", "validation accuracy, %")
     description = "Each grid point of each method by its general mean and its accuracy on the validation split."
-    tuned = ", ".join(data.trials[0].params)
-    marks, said = f"Labels: {tuned}. Rings mark what was chosen; lines are 95% intervals over items.", []
-    if base := _base(data):
-        said.append(f"The base's general mean is {numbers.score_interval(base[0])}.")
-    if front := _front(data):
-        listed = ", ".join(f"{trial.method} at {_settings(trial)}" for trial in front)
-        said.append(f"By their values alone, no point is better on both axes than {listed}.")
+    legend = (
+        f"Labels: {', '.join(data.trials[0].params)}. Rings mark what was chosen; bars are 95% intervals over items."
+    )
+    if has_general:
+        legend += " A curve joins the points of a method that no other point of it beats on both axes."
+    base = read_base(data)
+    caption = f"The base's general mean is {numbers.score_interval(base)}." if base else ""
     series = {name: data.series(name) for name in dict.fromkeys(trial.method for trial in data.trials)}
-    chart = plots.grid_points(points, series, axes)
+    chart = plots.grid_points(marks, series, axes)
     table = Table.of(rows, note="Items: validation / general.", words=["Chosen"])
-    return Figure("New skill against general skill over the grid", description, chart, table, " ".join(said), marks)
+    return Figure("New skill against general skill over the grid", description, chart, table, caption, legend)
 
 
-def _front(data: ReportData) -> list[Trial]:
-    """Return the grid points on the Pareto front, best validation accuracy first."""
-    means = {place: mean for place, trial in enumerate(data.trials) if (mean := _general(data, trial.scores))}
-    levels = {place: (data.trials[place].scores[VALIDATION].value, mean[0].value) for place, mean in means.items()}
-    best = [place for place, by in beaten(levels).items() if not by]
-    return [data.trials[place] for place in sorted(best, key=lambda at: (-levels[at][0], data.trials[at].method))]
+def _tabulate_levels(points: Sequence[Point]) -> list[Block]:
+    """A row for each method's best validation score."""
+    methods = list(dict.fromkeys(point.trial.method for point in points))
+    if len(methods) < 2 or not all(point.general for point in points):
+        return []
+    rows: list[Cells] = []
+    for level in sorted(set(find_best_scores(points).values()), reverse=True):
+        rows.append({"Validation accuracy of at least": numbers.percent(level)})
+        for method in methods:
+            best = find_keeping_most(points, method, level)
+            rows[-1][method] = numbers.score_interval(best.general) if best else "not reached"
+    note = "The highest general mean among a method's points with that score, with its 95% interval over items."
+    return [Table.of(rows, "What each method keeps at the same task score", note, name="same-task-score")]
 
 
 def _settings(trial: Trial) -> str:
     return " ".join(f"{key}={numbers.plain_number(value)}" for key, value in trial.params.items())
-
-
-def _base(data: ReportData) -> tuple[Span, int] | None:
-    """Return the base's general mean on the same items, if grid points were selected by retention."""
-    if data.base is None or not (data.spec.train and data.spec.train.select.keep):
-        return None
-    scores = data.store.scores(checkpoint=data.base["fingerprint"])
-    return _general(data, {score.benchmark: score for score in scores if is_primary(score)})
-
-
-def _general(data: ReportData, scores: Mapping[str, Score]) -> tuple[Span, int] | None:
-    """Return the unweighted mean of the general benchmarks and their item count, or None unless all were measured. The
-    benchmarks are independent samples, so the distances to the interval ends add in quadrature."""
-    wanted = data.spec.evaluate.general if data.spec.evaluate else []
-    if data.spec.train and data.spec.train.select.keep:
-        wanted = [choosing(benchmark) for benchmark in wanted]
-    found = [scores[benchmark] for benchmark in wanted if benchmark in scores]
-    if not found or len(found) != len(wanted):
-        return None
-    value = sum(score.value for score in found) / len(found)
-    below = math.hypot(*(score.value - score.low for score in found)) / len(found)
-    above = math.hypot(*(score.high - score.value for score in found)) / len(found)
-    return Span(value, value - below, value + above), sum(score.n for score in found)

@@ -7,6 +7,7 @@ from evals.compare.results import Comparison
 from reports import numbers, sentences
 from reports.blocks import Block, Bullets, Figure, Heading, Mono, Paragraph, Side, Span, Table, Text
 from reports.charts import models as plots
+from reports.curves import describe_same_score
 from reports.data import ReportData
 from reports.gather.items import Example
 from reports.sections.methods import describe_comparisons
@@ -29,6 +30,8 @@ def render(data: ReportData) -> list[Block]:
     caveats = dict.fromkeys(caveat for verdict in verdicts for caveat in sentences.describe_caveats(verdict))
     blocks: list[Block] = [Heading("Verdict"), Paragraph(_introduce(data, data.comparison))]
     blocks += [Paragraph(text, "lead") for text in _answer(data, closing, verdicts)]
+    if same_score := describe_same_score(data):
+        blocks.append(Paragraph(same_score))
     if caveats:
         blocks.append(Paragraph(" ".join(caveats), "note"))
     blocks += [tabulate_methods(verdicts), *_chart_changes(data, verdicts), *_show_notes(data)]

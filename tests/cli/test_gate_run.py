@@ -46,6 +46,20 @@ def test_it_warns_trains_on_and_stands_in_the_report(tmp_path: Path) -> None:
     assert refinery("train", str(path), "--set", "train.gate.min_lift=-1").exit_code == 0
 
 
+def test_a_compared_method_that_learns_from_a_weak_teacher_alone_is_left_out(tmp_path: Path) -> None:
+    methods = {"raft": RAFT, "acopd": {**RAFT, "method": "acopd"}, "sft": {"method": "sft"}}
+    train = {"methods": methods, "seeds": [0, 1], "gate": {"rows": 4, "max_tokens": 8}}
+    path = write(tmp_path, train, report={"comparisons": [["raft", "sft"], ["acopd", "sft"]]})
+    result = refinery("run", str(path))
+    assert result.exit_code == 0, result.exception
+    said = " ".join(result.output.split())
+    assert said.count("warning: acopd is left out") == 1 and "`train.gate: off` trains it anyway" in said
+    trained = Store(load_spec(path).store_path).checkpoints()
+    assert sorted(row["method"] for row in trained) == ["raft", "raft", "sft", "sft"]
+    report = (tmp_path / "runs" / "small" / "report.md").read_text()
+    assert "acopd" in report and "left out" in report and "context lifts the teacher by +0 points" in report
+
+
 @pytest.mark.slow
 def test_off_measures_nothing(tmp_path: Path) -> None:
     path = write(tmp_path, {"methods": {"raft": RAFT}, "gate": "off"})

@@ -121,6 +121,8 @@ def test_on_labels_the_weak_points_are_named_and_no_token_is_skipped():
         (labelled, "sft", {}, "names what to compare"),
         (labelled, "raft", {"baseline": False}, "--no-baseline"),
         (labelled, "raft", {"seeds": 0}, "once at least"),
+        (labelled, None, {"curves": True}, "as in --methods anchored --curves"),
+        (advice, "anchored", {"curves": True, "aim": "knowledge"}, "--curves reads each point on validation rows"),
         (
             lambda: [{"prompt": f"{n}?", "chosen": f"a{n}", "rejected": "b"} for n in range(40)],
             "raft",
@@ -173,6 +175,14 @@ def test_every_registered_method_gives_a_valid_spec():
     assert set(names) < set(spec.train.methods) and spec.train.methods["lora"].params.lora
     assert spec.train.methods["anchored"] == recipe.train.methods["anchored"]
     assert list_ops(spec, "sft_replay") == ["generate"] and spec.train.methods["sft_refined"].data == "faithful"
+
+
+def test_curves_try_every_arm_at_three_rates_and_three_stops():
+    spec = refinery.init(write_rows("rows.jsonl", labelled()), "lab", methods="anchored", curves=True)
+    assert spec._file.name == "rows_curves.yaml" and list(spec.train.methods) == ["sft", "anchored"]
+    assert spec.train.tune["rate_multiple"] == [0.1, 0.3, 1] and spec.train.select.keep == "general"
+    first, second, last = spec.train.tune["stop_after"]
+    assert 0 < first < second < last == 1
 
 
 def test_seeds_go_with_the_recipe_too():

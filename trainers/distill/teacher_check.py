@@ -46,6 +46,8 @@ from trainers.params import TrainParams
 from trainers.steering.marks import Marker, choose_prose_marking
 
 FAMILY = "gate"
+LEFT_OUT = "left out"
+"""Begins the error of a cell that this check kept from being trained."""
 VERSION = 1
 COPIED = 0.9
 """Minimum ROUGE-L for an answer to count as a copy."""
@@ -282,7 +284,7 @@ def warning(rows: Sequence[Row], settings: GateSpec) -> str:
     if lift["value"] is None or lift["value"] >= settings.min_lift:
         return ""
     found, least = _signed(lift["value"]), 100 * settings.min_lift
-    return f"context lifts the teacher by {found} points, less than {least:g}: too little to teach; expect no gain"
+    return f"context lifts the teacher by {found} points, less than {least:g}: too little to teach"
 
 
 def _share(found: Row) -> str:

@@ -30,6 +30,8 @@ from trainers.steering.marks import choose_prose_marking
 BASELINE, RECIPE, LORA, REFINED = "sft", "anchored", "lora", "sft_refined"
 ALIASES = {"agent": "rewriting_agent"}
 GENERAL_ANSWERS, GENERAL_ROWS = "general_answers", 128
+RATE_MULTIPLES = [0.1, 0.3, 1]
+"""Of the measured rate, which is about the highest that a model bears."""
 
 
 @dataclass(frozen=True)
@@ -53,12 +55,15 @@ def read_methods(given: str | Sequence[str]) -> list[str]:
     return names
 
 
-def check_rows(rows: Rows) -> None:
+def check_rows(rows: Rows, *, curves: bool) -> None:
     if rows.purpose != "answers":
         cure = (
             "--answers prose learns the chosen ones" if rows.purpose == "pairs" else "--writer makes them of documents"
         )
         raise UserError(f"{rows.path}: --methods compares on prompts with answers, not on {rows.purpose}; {cure}")
+    if curves and not rows.count_in("validation"):
+        cause = "--curves reads each point on validation rows, and none is left where all rows must be learnt"
+        raise UserError(f"{rows.path}: {cause}; leave it out, or give --aim task")
 
 
 def describe_conditions(rows: Rows, settings: Settings, writer: ModelOptions, judge: JudgeOptions) -> Conditions:
@@ -217,6 +222,18 @@ def outline_comparison(recipe: Block, arms: Arms, settings: Settings) -> Block:
     if settings.tier == "cpu":
         evaluate["skill_items"] = Entry("few", "all takes four times as long")
     return _without_unread(outline)
+
+
+def outline_curves(rows: Rows, settings: Settings) -> Block:
+    """Return the grid of `--curves`. Its first stop is where plain SFT could end at the earliest."""
+    least, most = choose_epochs(rows, rows.count_in("train"), settings.batch_size)
+    first = round(min(0.25, least / most), 3)
+    tune = Block(
+        rate_multiple=Entry(RATE_MULTIPLES, "of the measured learning rate; one training run each"),
+        stop_after=Entry([first, 2 * first, 1], "shares of the budget of steps; at 1 a run ends by itself"),
+    )
+    select = Entry({"keep": "general"}, "of the points near a method's best task score, the one that keeps most")
+    return Block(train=Block(tune=tune, select=select))
 
 
 def _without_unread(outline: Block) -> Block:
