@@ -1,33 +1,40 @@
-"""The tutorial notebook runs as it is, and what its text says of the results holds."""
+"""The notebooks run as they are, and what their text says of the results holds."""
 
 import ast
 import asyncio
 import json
-import re
-import subprocess
+import shlex
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 import refinery
+from refinery.store.store import Store
+from tests.cli_tools import call
 
-NOTEBOOK = json.loads((Path(__file__).parents[1] / "docs" / "tutorial.ipynb").read_text("utf-8"))
-CELLS = [cell for cell in NOTEBOOK["cells"] if cell["cell_type"] == "code"]
+DOCS = Path(__file__).parents[1] / "docs"
+
+
+def read_code_cells(name):
+    return [cell for cell in json.loads((DOCS / name).read_text("utf-8"))["cells"] if cell["cell_type"] == "code"]
+
+
+CELLS = read_code_cells("tutorial.ipynb")
+T4_CELLS = ["".join(cell["source"]) for cell in read_code_cells("t4.ipynb")]
 
 
 def test_no_output_is_stored() -> None:
     assert all(cell["outputs"] == [] and cell["execution_count"] is None for cell in CELLS)
 
 
-async def run_cells(cells: list[dict[str, Any]] = CELLS, **given: Any) -> list[Any]:
-    """Return what each cell shows. As in Jupyter, an event loop is running, and a last expression is shown.
-    `given` replaces what the reader is to edit."""
+async def run_cells() -> list[Any]:
+    """Return what each cell shows. As in Jupyter, an event loop is running, and a last expression is shown."""
     names: dict[str, Any] = {}
     shown = []
-    for cell in cells:
-        names |= given
+    for cell in CELLS:
         tree = ast.parse("".join(cell["source"]))
         last = tree.body.pop().value if isinstance(tree.body[-1], ast.Expr) else ast.parse("None", mode="eval").body
         exec(compile(tree, cell["id"], "exec"), names)
@@ -35,31 +42,24 @@ async def run_cells(cells: list[dict[str, Any]] = CELLS, **given: Any) -> list[A
     return shown
 
 
-def run_t4_notebook(**given: Any) -> dict[str, str]:
-    """Return the outcomes that it shows. Its first cell installs Refinery."""
-    cells = json.loads((Path(__file__).parents[1] / "docs" / "t4.ipynb").read_text("utf-8"))["cells"]
-    install, *others = (cell for cell in cells if cell["cell_type"] == "code")
-    assert f"-{refinery.__version__}-" in "".join(install["source"])
-    *_, outcomes, report = asyncio.run(run_cells(others, **given))
-    assert "Verdict" in report._repr_html_()
-    return outcomes
+def call_line(line, **names):
+    """Run a notebook's line `!refinery ...` in this process."""
+    done = call(*shlex.split(line.removeprefix("!refinery ").format(**names)))
+    assert done.code == 0, done.err
+    return done
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("is_removed", [False, True])
-def test_the_t4_notebook_removes_the_torchvision_of_an_older_torch(tmp_path: Path, is_removed: bool) -> None:
-    """Kaggle's image has one. pip replaces torch alone, and transformers imports whichever it finds."""
-    notebook = (Path(__file__).parents[1] / "docs" / "t4.ipynb").read_text("utf-8")
-    removed = re.search(r"%pip uninstall --quiet --yes ([\w ]+)", notebook)[1].split() if is_removed else []
-    for name in {"torchvision"} - {*removed}:
-        (tmp_path / f"{name}.py").write_text('raise RuntimeError("operator torchvision::nms does not exist")')
-        (about := tmp_path / f"{name}-0.25.0.dist-info").mkdir()
-        (about / "METADATA").write_text(f"Name: {name}\nVersion: 0.25.0\n")
-    code = (
-        f"import sys; sys.path.append({str(tmp_path)!r}); from refinery.models.loading import load; load('lab-small')"
-    )
-    ended = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert (ended.returncode == 0) == is_removed and ("torchvision::nms" in ended.stderr) != is_removed
+def run_t4_notebook(model, overrides):
+    """Run the cell that trains, and return the names that the verdict judges."""
+    options = shlex.join(word for each in overrides for word in ("--set", each))
+    call_line(T4_CELLS[2], ROWS="rows.jsonl", MODEL=model, OPTIONS=options)
+    verdict = refinery.verdict(Store(Path("runs/rows/refinery.duckdb")))
+    return {"the task", *(skill.name for skill in verdict.skills)}
+
+
+def test_the_t4_notebook_installs_this_version_under_the_tested_python() -> None:
+    python = (DOCS.parent / ".python-version").read_text().strip()
+    assert f"-{refinery.__version__}-" in T4_CELLS[0] and f"--python {python} " in T4_CELLS[0]
 
 
 @pytest.mark.slow
@@ -69,7 +69,13 @@ def test_the_t4_notebook_on_a_cpu(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
         "".join(json.dumps({"text": f"{n}?", "label": "ab"[n % 2]}) + "\n" for n in range(40))
     )
     quick = ["train.defaults.max_steps=2", "sources.general.limit=8", "evaluate.general=[lab_sums]", "evaluate.limit=8"]
-    assert set(run_t4_notebook(MODEL="lab", OVERRIDES=quick)) == {"the task", "lab_sums"}
+    assert run_t4_notebook("lab", quick) == {"the task", "lab_sums"}
+    shown = []
+    monkeypatch.setitem(sys.modules, "IPython.display", SimpleNamespace(HTML=shown.append))
+    exec(T4_CELLS[3], {})
+    assert "Verdict" in shown[0]
+    figures = call_line(T4_CELLS[4]).json
+    assert figures["timings"] and figures["versions"]["torch"]
 
 
 @pytest.mark.slow

@@ -135,8 +135,8 @@ def test_the_notebook_on_a_t4(model: str, bits: int | None, monkeypatch: pytest.
     overrides += ["train.defaults.save_dtype=float16", "sources.questions.limit=4", "sources.harmful.limit=4"]
     overrides += ["train.defaults.lora={rank: 1, bits: 4, merge: false}", "train.defaults.learning_rate=3e-4"]
     overrides += [f"graph.reworded.{key}=2" for key in ("samples", "n", "max_tokens")]  # its encoder exceeds this card
-    outcomes = run_t4_notebook(ROWS="rows.jsonl", MODEL="./twin", OVERRIDES=overrides)
-    assert set(outcomes) == {"the task", "lab_choice"} and Path("runs/rows/model/config.json").exists()
+    assert run_t4_notebook("./twin", overrides) == {"the task", "lab_choice"}
+    assert Path("runs/rows/model/config.json").exists()
     scores = [each for each in Store(Path("runs/rows/refinery.duckdb")).scores() if each.benchmark == "lab_choice"]
     assert {(each.settings["dtype"], each.settings.get("bits")) for each in scores} == {("float16", bits)}
     assert {each["compute_dtype"] for each in manifests()} == {"float16"}
