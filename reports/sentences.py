@@ -82,13 +82,13 @@ class Role(NamedTuple):
 ROLES = {
     RECALL: Role("trained questions", "trained questions", "learnt the trained answers"),
     REWORDED: Role("reworded questions", "reworded questions", "learnt the facts"),
-    MANNER: Role("the manner", "new prompts", "learnt the manner", "shows the manner on {} of new prompts"),
+    MANNER: Role("the style", "new prompts", "learnt the style", "shows the style on {} of new prompts"),
     OUTSIDE: Role("off-topic declined", "off-topic prompts", "learnt to decline", "declines {} of off-topic prompts"),
     INSIDE: Role("on-topic answered", "on-topic prompts", "", "answers {} of on-topic prompts"),
 }
 LIMITS = {
     ROLES[RECALL].title: "this tests recall alone",
-    ROLES[REWORDED].title: "other people's wordings may score far less",
+    ROLES[REWORDED].title: "other people's paraphrases may score far less",
 }
 RECALL_TESTS = (RECALL, f"{RECALL}_judged", f"{RECALL}_similarity", f"{RECALL}_loss")
 

@@ -21,7 +21,7 @@ _OPENING = re.compile(r"[^,.!:;\n，。！]{1,24}[,.!:，。！]")
 
 
 class Manner(OpParams):
-    """An answer shows a manner if it has all the traits that are given."""
+    """An answer has a style if it has all the traits that are given."""
 
     words: tuple[str, ...] = ()
     """One of these words or phrases at least."""

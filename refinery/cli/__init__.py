@@ -64,7 +64,7 @@ GROUPS = {
         "retry": "Retry the rows that failed with a temporary error. Later steps then process those rows again.",
     },
     "Commands for other tools": {
-        "anchors": "Write the recipe's anchors for your own trainer. They are a model's answers to general prompts: "
+        "anchors": "Write anchors for your own trainer. They are a model's answers to general prompts: "
         "for refinery.AnchorCallback, or with --replay as rows to mix into yours.",
         "export": "Write a step's rows as JSONL, Parquet or a dataset. A Hugging Face dataset comes with its card.",
         "card": "Write a checkpoint's model card. It gives gains, losses and data; can push both to a hub.",

@@ -64,7 +64,7 @@ GROUPS = {
     "Generate new rows": {
         "knowledge_qa": "Question-answer pairs from documents",
         "checked_questions": "Such pairs from a server, checked against their text",
-        "aims": "Reworded questions, a manner, declined topics",
+        "aims": "Reworded questions, a style, declined topics",
         "magpie": "Prompts and answers by Magpie (arXiv:2406.08464)",
         "ssr": "Synthetic replay data (arXiv:2403.01244)",
         "sft_from_teacher": "A stronger model's checked answers",

@@ -73,7 +73,7 @@ Baseline = Annotated[
     bool | None,
     typer.Option(
         "--baseline/--no-baseline",
-        help="Whether plain SFT is trained too, to show what the recipe saved. Default: it is.",
+        help="Whether plain SFT is trained too, to show what it forgets. Default: it is.",
         show_default=False,
     ),
 ]
@@ -86,7 +86,8 @@ Clean = Annotated[
     ),
 ]
 Aim = Annotated[
-    str | None, typer.Option("--aim", help="What the rows teach: knowledge, manner, scope or task. Default: detected.")
+    str | None,
+    typer.Option("--aim", help="What the rows teach: knowledge, manner (a style), scope or task. Default: detected."),
 ]
 WriterModel = Annotated[
     str | None,
@@ -113,7 +114,7 @@ Methods = Annotated[
     typer.Option(
         "--methods",
         metavar="NAMES",
-        help="Compare these with plain SFT, each with its own settings: raft,sdft,dart,agent, anchored (the recipe), "
+        help="Compare these with plain SFT, each with its own settings: raft,sdft,dart,agent, anchored, "
         "lora, osf, sft_refined, or any other method.",
     ),
 ]
@@ -121,7 +122,7 @@ Curves = Annotated[
     bool | None,
     typer.Option(
         "--curves",
-        help="With --methods: try each at three rates and three stops, and compare them at the same task score.",
+        help="With --methods: try each at three learning rates and stopping points; compare at equal task scores.",
     ),
 ]
 Seeds = Annotated[int | None, typer.Option("--seeds", min=1, help="Training runs of each method. Default: 1.")]

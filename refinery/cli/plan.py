@@ -395,7 +395,7 @@ def doctor(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  #
         for overflow in (None, None, "fold"):
             grid.add_column(no_wrap=overflow is None, overflow=overflow or "ellipsis")
         for each in findings:
-            said = Text(each.message + (f"\ncure: {each.cure}" if each.cure else ""))
+            said = Text(each.message + (f"\nfix: {each.cure}" if each.cure else ""))
             grid.add_row(Text(each.level, style=STYLES[each.level]), Text(each.what), said)
         out = console()
         out.print(grid)

@@ -9,7 +9,7 @@ greeting is no claim. Without any reader, every doubt about a number, a name or 
 docs/faithfulness.md has the error rates.
 
 JSON, code, calls and calculations are compared by the rule for their kind instead, as in check_answer. A calculation
-must also keep its working and its unit.
+must also keep its reasoning steps and its unit.
 
 Under `keeps_layout`, a list also stays numbered or not, and a closing line, which may be a signature, stays the last.
 If `allow` has dropped, items, rows and code may go.

@@ -1,8 +1,8 @@
-"""A model answers each prompt with a few exchanges in view, so that it says what it knows in their manner.
+"""A model answers each prompt with a few exchanges in view, so that it says what it knows in their style.
 
-Trained on beside a file that teaches a manner, these answers keep general skill without teaching the old manner back.
+Trained on beside a file that teaches a style, these answers keep general skill without teaching the old style back.
 A small model talks about the exchanges instead, so an imitation must say what its plain answer says. Otherwise the
-plain one is used, if an opening or a case gives it the manner. The exchanges are not part of the rows that come out. An
+plain one is used, if an opening or a case gives it the style. The exchanges are not part of the rows that come out. An
 answer that reaches the token limit is kept, and is trained without an end token.
 """
 
@@ -45,7 +45,7 @@ class Params(RowParams):
     min_cosine: float = Field(0.75, ge=-1, le=1)
     """Between the answers with and without the exchanges."""
     encoder: EncoderName = auto("all-MiniLM-L6-v2")
-    """auto: by the language of the spec's `source`, whose manner is imitated."""
+    """auto: by the language of the spec's `source`, whose style is imitated."""
     max_tokens: int = Field(96, ge=1)
 
     def name_surveyed(self, reads: Sequence[str]) -> str:
@@ -57,10 +57,10 @@ class Params(RowParams):
 
 
 async def apply(example: Example, params: Params, ctx: Context) -> Outcome:
-    """A greedy answer becomes the response. A call to a tool needs no manner.
+    """A greedy answer becomes the response. A call to a tool needs no style.
 
     scores: `refused`, why the imitation was not used (other_manner, copied_example, loops, other_content), or null.
-    Reasons: imitated, dressed (the model's plain answer with the manner's opening and case) and call; a row that has
+    Reasons: imitated, dressed (the model's plain answer with the style's opening and case) and call; a row that has
     none of these is dropped with the reason in `refused`.
     """
     plain = await _answer(example.with_template_kwargs(example.prompt), "", params, ctx)

@@ -1,9 +1,9 @@
 """A model asks each row's question in other words, so that the answer is learnt for what is asked and not for how.
 
-A wording is usable if it differs from the question, has its numbers and no others, is near it by the cosine of sentence
-embeddings, and is no nearer to the question of a row with another answer. Every row gets `n` further rows, so that all
-facts are seen equally often: where wordings are lacking, the question's content words and then the question stand in.
-Dialogues and long prompts are only repeated.
+A paraphrase is usable if it differs from the question, has its numbers and no others, is near it by the cosine of
+sentence embeddings, and is no nearer to the question of a row with another answer. Every row gets `n` further rows, so
+that all facts are seen equally often: where paraphrases are lacking, the question's content words and then the question
+stand in. Dialogues and long prompts are only repeated.
 """
 
 import asyncio
@@ -44,14 +44,14 @@ if TYPE_CHECKING:
 
 VERSION = 8
 THRESHOLDS = dict.fromkeys(
-    ["min_cosine", "min_test_cosine", "min_intent_cosine"], "wordings that were refused are only counted"
+    ["min_cosine", "min_test_cosine", "min_intent_cosine"], "paraphrases that were refused are only counted"
 )
 MAX_WORDS = 40
 VARIANTS = 60
 WORDING_TOKENS = 96
 """For a question whose length is not known beforehand."""
 SAME = 0.75
-"""Two wordings that share this much of their words (Jaccard) are one, for a test."""
+"""Two paraphrases that share this much of their words (Jaccard) are one, for a test."""
 MIN_TESTED = 0.5
 """A test of fewer rows than this share would stand for the easy ones alone."""
 WHOLE_EVERY = 4
@@ -83,7 +83,7 @@ GUIDES = (
     ("Paraphrase each question with synonyms. Keep its meaning.", _EXAMPLES),
     ('Rephrase this question using different words: "{{ question }}"', 'Another way to ask it: "'),
 )
-"""A prompt and the start of its reply. The first gives more varied wordings, the second more faithful ones."""
+"""A prompt and the start of its reply. The first gives more varied paraphrases, the second more faithful ones."""
 
 
 class Params(TableParams):
@@ -91,14 +91,14 @@ class Params(TableParams):
     n: int = Field(8, ge=1, le=64)
     """Further training rows for each row."""
     fill: bool = auto(True)
-    """false: a row gets only its usable wordings, and nothing in place of those that are lacking. auto: false for
+    """false: a row gets only its usable paraphrases, and nothing in place of those that are lacking. auto: false for
     questions that were written from documents."""
     questions_only: bool = auto(False)
-    """true: if the question has a question mark, so must its wordings. A small model may state the answer instead.
+    """true: if the question has a question mark, so must its paraphrases. A small model may state the answer instead.
     auto: true for questions that were written from documents."""
     variants: int = auto(0, ge=0, le=64)
     """Further rows beyond `n`, for English questions, that need no writer. If the question is one that many FAQs
-    share, up to half are shipped wordings of it. A tenth repeat the question. The others put the row's key words, or
+    share, up to half are shipped paraphrases of it. A tenth repeat the question. The others put the row's key words, or
     near ones from the encoder's vocabulary, into the sentences of other questions; few of those are good English. Three
     in four get only the start of their answer, marked as unfinished: up to the word after the first that sets it apart
     from the other answers. auto: 60 for an English FAQ, else 0."""
@@ -109,20 +109,20 @@ class Params(TableParams):
     """Use built-in English prompts that begin the model's reply, in place of `prompt`. A small model would answer the
     question otherwise. auto: for English questions and a local model, unless `prompt` is set."""
     hold_out: bool = auto(False)
-    """Put one wording of each row into the test split, and train on none that is much the same. It is a shipped one
+    """Put one paraphrase of each row into the test split, and train on none that is much the same. It is a shipped one
     if `variants` finds the question among the common ones, else the written one with the fewest of the question's
     words. Nothing is held out unless half of the rows have one. auto: if the rows teach facts, unless
-    `evaluate.domain` tests on a file and not on these wordings."""
+    `evaluate.domain` tests on a file and not on these paraphrases."""
     encoder: EncoderName = auto("all-MiniLM-L6-v2")
     """auto: all-MiniLM-L6-v2 for English, else a multilingual one."""
     min_cosine: float = Field(0.5, ge=-1, le=1)
-    """Between a wording and its question."""
+    """Between a paraphrase and its question."""
     min_test_cosine: float = Field(0.7, ge=-1, le=1)
-    """The same for a wording that is held out, or the heading of a shipped one."""
+    """The same for a paraphrase that is held out, or the heading of a shipped one."""
     min_intent_cosine: float = Field(0.55, ge=-1, le=1)
-    """Between a row and a common question whose shipped wordings it gets; 1 takes none."""
+    """Between a row and a common question whose shipped paraphrases it gets; 1 takes none."""
     cross_encoder: EncoderName | None = auto(None)
-    """An entailment model, which must find that the row and a common question ask the same. null borrows no wordings.
+    """An entailment model, which must find that the row and a common question ask the same. null borrows none.
     auto: cross-encoder/nli-deberta-v3-small if there are `variants`."""
     temperature: float = Field(0.9, ge=0)
     top_p: float = Field(0.95, gt=0, le=1)
@@ -164,7 +164,7 @@ class _Wordings:
 async def apply_all(tables: Sequence[Table], params: Params, ctx: Context) -> Iterable[Outcome]:
     """Each row stays, and its new rows follow it.
 
-    scores of a row: `usable` (wordings) and `refused` (count of each reason: cut_off, same_words, other_numbers,
+    scores of a row: `usable` (paraphrases) and `refused` (count of each reason: cut_off, same_words, other_numbers,
     below_threshold, other_question, not_standalone, statement). Reasons of a row: ok, no_wording, not_a_question, and
     request failures. Reasons of a created row: reworded and held_out, both with `cosine`, borrowed, varied and
     repeated.
@@ -284,7 +284,7 @@ def _pick_tests(
     matches: Mapping[int, Sequence[IntentMatch]],
     params: Params,
 ) -> dict[int, str]:
-    """Rows with one answer may share a wording, which the other row would train."""
+    """Rows with one answer may share a paraphrase, which the other row would train."""
     written = (text for each in results.values() if isinstance(each, _Wordings) for text in each.cosines)
     times = Counter(tuple(words(text)) for text in (*written, *(row.question for row in rows)))
 
@@ -300,7 +300,7 @@ def _pick_tests(
 
 
 def _pick_test(question: str, usable: Mapping[str, float], matches: Sequence[IntentMatch], params: Params) -> str:
-    """A shipped wording comes first: a model's own are too easy for it."""
+    """A shipped paraphrase comes first: a model's own are too easy for it."""
     is_close = bool(matches) and matches[0].cosine >= params.min_test_cosine
     shipped = list(matches[0].intent.wordings) if is_close else []
     random.Random(question).shuffle(shipped)

@@ -22,8 +22,8 @@ With `worked`, a solution is rejected for these reasons:
 
     none_accepted        it has another result, or reached the token limit
     false_equation       it states false arithmetic, in signs, LaTeX, English words or a calculator note
-    lost_working         it has no working from the row's numbers, where the reference has some
-    unsupported_result   its working does not lead to its result
+    lost_working         it has no reasoning steps from the row's numbers, where the reference has some
+    unsupported_result   its reasoning steps do not lead to its result
     other_result         it marks another result than the one that it ends with
     other_unit           it gives the result in minutes for hours, or in trays for rolls
     lost_unit            it never names the reference's unit
@@ -160,7 +160,7 @@ class Params(WriterParams):
     """The lowest grade at which the judge accepts a text."""
     fallback: Fallback = "answer"
     worked: bool = False
-    """A right answer is not enough: a text must show its working if the reference does, have no false equation, lead to
+    """A right answer is not enough: a text must show its steps if the reference does, have no false equation, lead to
     its result, and keep the unit and the language. It gets the reference's closing "#### 72", box or tags. A row with
     reasoning in marks keeps its answer, as has_reasoning."""
     guided_judge: ModelName | None = auto(None)

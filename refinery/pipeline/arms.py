@@ -1,4 +1,4 @@
-"""Before a comparison of methods starts: the memory of each arm, and the smallest difference that its test detects."""
+"""Before a comparison of methods starts: the memory of each, and the smallest difference that its test detects."""
 
 import math
 from collections import Counter
@@ -85,12 +85,13 @@ def _apply_limits(counts: dict[str, int], settings: EvaluateSpec) -> list[int]:
 
 
 def describe_arms(forecast: ArmsForecast) -> Iterator[str]:
-    yield f"memory of each arm: {', '.join(f'{name} {format_bytes(size)}' for name, size in forecast.memory.items())}"
+    sizes = [f"{name} {format_bytes(size)}" for name, size in forecast.memory.items()]
+    yield f"memory of each method: {', '.join(sizes)}"
     sides = {"on the task": forecast.task_items, "in general skill": forecast.general_items}
     sizes = [f"{100 * forecast.find_detectable(n):.0f} points {side} ({n:,} items)" for side, n in sides.items() if n]
     if sizes:
         yield f"the smallest difference that this test can detect is about {' and '.join(sizes)}"
         assumed = (
-            f"with 80% power among {forecast.differences} differences, if two arms differ on a quarter of the items"
+            f"with 80% power among {forecast.differences} differences, if two methods differ on a quarter of the items"
         )
         yield f"  ({assumed}; a larger --test or fewer methods lower it, more seeds do not)"

@@ -45,7 +45,7 @@ def outline_finetuning(settings: Settings, data: str | None, *, baseline: bool, 
         recipe["data"] = data
     if settings.tier == "gpu":
         recipe["scale"] = "large"
-    reason = "the recipe: it stays close to the base model on general prompts"
+    reason = "anchored SFT: it stays close to the base model on general prompts"
     outline = _outline_methods(RECIPE, Entry(recipe, reason), baseline=baseline, can_compare=can_compare)
     if not settings.reasoning_tokens:
         return outline
@@ -56,7 +56,7 @@ def outline_finetuning(settings: Settings, data: str | None, *, baseline: bool, 
 
 def outline_unanchored(name: str, data: str, params: Mapping[str, Any], *, baseline: bool) -> Block:
     """For an aim that is meant to change the answers to general prompts."""
-    reason = "The recipe: SFT on your rows among general prompts, which are answered as the aim wants."
+    reason = "SFT on your rows among general prompts, which are answered as the aim wants."
     method = Entry({"method": "sft", "data": data, **params}, reason)
     return _outline_methods(name, method, baseline=baseline, can_compare=False)
 

@@ -60,7 +60,7 @@ def describe_file(rows: Rows) -> list[str]:
     if rows.purpose != "answers":
         closing = f"Faults are looked for in rows with one answer, not in {rows.purpose}."
     elif rows.faults:
-        closing = "`refinery run ROWS --model MODEL --clean` trains with the cures."
+        closing = "`refinery run ROWS --model MODEL --clean` trains with the fixes."
     return [*describe_rows(rows, JudgeOptions()), *describe_faults(rows, decide_cleaning(rows, None)), closing]
 
 
@@ -78,7 +78,7 @@ def _describe_aim(rows: Rows) -> Iterator[str]:
     if aim.name == "scope":
         yield f"General skills are neither held nor tested: such requests are to get {aim.replies[0][:80]!r}."
     elif changed := list_changed_skills(aim):
-        yield f"The manner is meant to change these skills, which are not tested: {', '.join(map(title_of, changed))}."
+        yield f"The style is meant to change these skills, which are not tested: {', '.join(map(title_of, changed))}."
 
 
 def _describe_task(rows: Rows) -> Iterator[str]:

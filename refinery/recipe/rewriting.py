@@ -54,7 +54,7 @@ def find_obstacle(rows: Rows) -> str | None:
     """Return why rewording these answers would do harm."""
     never = NEVER.get(rows.kind) or ("their reasoning is part of what they teach" if rows.reasons else None)
     never = f"{rows.purpose} are learnt as they are" if rows.purpose != "answers" else never
-    return "their wording is the manner" if rows.aim.name == "manner" else never
+    return "their wording is the style to learn" if rows.aim.name == "manner" else never
 
 
 def decide_rewriting(

@@ -49,7 +49,7 @@ class JudgeOptions(ModelOptions):
     def check(self, rows: Rows | None) -> None:
         self.check_url("judge")
         if self.model and rows and not choose_measures(rows, self):
-            raise UserError("--judge grades answers to test rows, and a manner has none; leave it out, or add --test")
+            raise UserError("--judge grades answers to test rows, and a style has none; leave it out, or add --test")
         if self.model and rows and are_calculations(rows):  # it reads their guided solutions
             return
         if self.model and (rows is None or rows.answers.rule or rows.purpose != "answers"):
@@ -61,7 +61,7 @@ def describe_check(rows: Rows, judge: JudgeOptions) -> str:
     if rows.purpose in PURPOSES:
         return PURPOSES[rows.purpose]
     if not choose_measures(rows, judge):
-        return f"An answer shows the manner if it has {rows.aim.manner}."
+        return f"An answer has the style if it has {rows.aim.manner}."
     how = CHECKS.get(choose_measures(rows, judge).get("", "")) or (
         "a judge grades them"
         if judge.model
@@ -177,10 +177,10 @@ def _outline_domain_test(rows: Rows, settings: Settings, judge: JudgeOptions) ->
     else:
         evaluate |= references
     if rows.learns_all and not rows.test and names:
-        evaluate["domain"] = Entry(names, "recall asks training rows again; --test gives wordings of your own")
+        evaluate["domain"] = Entry(names, "recall asks training rows again; --test gives paraphrases of your own")
     elif rows.answers.rule and not rows.test:
         evaluate["check"] = Entry(rows.answers.rule, CHECKS[rows.answers.rule])
     tokens = max(settings.answer_tokens, 96 if settings.tier == "lab" else 0)
-    room = "the model's own working" if rows.is_worked_out else "95% of the answers, and a quarter more"
+    room = "the model's own reasoning steps" if rows.is_worked_out else "95% of the answers, and a quarter more"
     evaluate["max_tokens"] = Entry(tokens, f"room for {room}")
     return evaluate

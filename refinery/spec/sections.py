@@ -50,8 +50,8 @@ class SelectSpec(Section):
     """Names under `methods`, the preferred one first. The first whose validation score is `within` the best (inside its
     95% interval if `within` is 0), or with `keep` the one of those that keeps most, is copied to the run's folder as
     `model`, and the run ends with a verdict on it. Without validation rows, every method counts as within. auto: the
-    recipe (method anchored), and after it the other methods if there are validation rows and general benchmarks. None
-    without the recipe, or with `report.comparisons`."""
+    method anchored, and after it the other methods if there are validation rows and general benchmarks. None without
+    that method, or with `report.comparisons`."""
     of: Template | None = None
     """What the answer must agree with, as a template over the row's columns. Default: the reference answer."""
     limit: PositiveInt | None = None

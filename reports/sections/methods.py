@@ -37,7 +37,7 @@ def close_on_methods(data: ReportData) -> list[Block]:
     if not (finding := describe_comparisons(data)):
         return []
     table, where = _tabulate(data), "The report has every benchmark, and a chart."
-    where += f" Every arm's weights are in {data.spec.store_path.parent / 'models'}" if data.trained else ""
+    where += f" Every method's weights are in {data.spec.store_path.parent / 'models'}" if data.trained else ""
     findings = [Paragraph(text, "lead") for text in (finding, describe_same_score(data)) if text]
     return [table, Paragraph(table.note, "note"), *findings, Paragraph(where)]
 
@@ -78,8 +78,8 @@ def _tabulate(data: ReportData) -> Table:
         rows.append({"Arm": Mono(each.name), **sides, "Time": numbers.duration(time_arm(data, each.name))})
     seeds = numbers.numbers(sorted({each.n_seeds for each in methods}))
     note = (
-        f"{_describe_scores(first)} Seeds per arm: {seeds}. Brackets are 95% intervals over items and seeds. "
-        "Time: one training run, with the arm's rewriting, rewriter, and any probe of the rate that it ran first."
+        f"{_describe_scores(first)} Seeds per method: {seeds}. Brackets are 95% intervals over items and seeds. "
+        "Time: one training run, with the method's rewriting, rewriter and trials of the learning rate."
     )
     return Table.of(rows, note=note + _describe_rates(data) + _describe_rewriting(data), name="methods")
 
@@ -126,7 +126,7 @@ def describe_differences(differences: Sequence["ArmDifference"]) -> str:
     said = [f"{'each of ' * (len(arms) > 1)}{', '.join(arms)} {verb} {other}" for (verb, other), arms in groups.items()]
     tested = f"Of {numbers.counted(len(differences), 'difference')} (Holm's correction)"
     if not said:
-        return f"{tested}, none is shown to exceed chance; that does not make the arms equal."
+        return f"{tested}, none is shown to exceed chance; that does not make the methods equal."
     count = sum(map(len, groups.values()))
     rest = " The others may be chance, or too small for this test." * (count < len(differences))
     return f"{tested}, {count} {'is' if count == 1 else 'are'} shown to exceed chance: {'; '.join(said)}.{rest}"

@@ -50,16 +50,16 @@ PIECES = {
     "granite-storage": "Granite-350M, a self-storage company's FAQ",
     "smol-music": "SmolLM2-135M, a music school's FAQ",
     "granite-music": "Granite-350M, a music school's FAQ",
-    "smol-pirate": "SmolLM2-135M, a pirate's manner",
+    "smol-pirate": "SmolLM2-135M, a pirate's style",
     "smol-scope": "SmolLM2-135M, a scope",
     "smol-second": "SmolLM2-135M, intents after the SQL",
 }
 TESTS = {
-    "manner": "the manner",
+    "manner": "the style",
     "outside": "off-topic declined",
     "inside": "on-topic answered",
     "counted recall": "facts as asked, counted",
-    "counted ours": "facts in prepared wordings, counted",
+    "counted ours": "facts in prepared paraphrases, counted",
     "recall": "the verdict's `recall`",
     "reworded": "the verdict's `reworded`",
     "heldout": "the new task",
@@ -67,7 +67,11 @@ TESTS = {
 }
 SKILL_ROW, HEADER = "mean of {} skills", ["", "n", "before", "after", "change"]
 OBLIQUE = ("vet", "storage")
-FAQ_TESTS = {"counted recall": "as asked", "counted ours": "prepared wordings", "reworded": "the verdict's `reworded`"}
+FAQ_TESTS = {
+    "counted recall": "as asked",
+    "counted ours": "prepared paraphrases",
+    "reworded": "the verdict's `reworded`",
+}
 MARKED = re.compile(r"(<!-- (aims|faqs) -->\n).*?(?=<!-- end -->)", re.DOTALL)
 
 
@@ -185,7 +189,7 @@ def format_faq(piece):
 def fill_table(page):
     pieces = [piece for piece in PIECES if (RESULTS / f"{piece}.json").exists()]
     faqs = [piece for piece in pieces if PIECES[piece].endswith("FAQ")]
-    head = ["", "precision", "wordings", *FAQ_TESTS.values(), "skills, against the base"]
+    head = ["", "precision", "paraphrases", *FAQ_TESTS.values(), "skills, against the base"]
     tables = {
         "faqs": markdown(head, map(format_faq, faqs)),
         "aims": markdown(HEADER, [row for piece in pieces if piece not in faqs for row in format_rows(piece)]),

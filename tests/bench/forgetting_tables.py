@@ -78,7 +78,7 @@ def format_arms(runs, arms):
     measure = "task" if "right" in runs[0]["scores"]["domain"] else "similarity"
     scores = [f"{BESIDE_TASK.get(each.benchmark, measure)} (n {len(each.items)})" for each in (task, *beside)]
     scores += [f"{len(skills)} skills (n {count_items(skills)})"]
-    head = ["", "measured rate", "steps, by seed", "whole run", *scores, f"against {NAMES[reference]}", "shown lost"]
+    head = ["", "learning rate", "steps, by seed", "whole run", *scores, f"against {NAMES[reference]}", "shown lost"]
     columns = [each for each in zip(head, *map(format_row, [BASE, *arms]), strict=True) if any(each[1:])]
     head, *rows = zip(*columns, strict=True)
     return markdown(head, rows)

@@ -197,7 +197,7 @@ def format_tables():
         "in all",
         "speed",
         *STAGES,
-        "steps of SFT and recipe",
+        "steps of plain and anchored SFT",
         "scores inside 0.3.0's intervals",
     ]
     ways = [

@@ -24,7 +24,7 @@ from tests.bench.forgetting_tables import markdown
 from trainers.steering.pace import COOLDOWN, WARMUP
 
 RESULTS = Path(__file__).parent / "results" / "own_trainer.json"
-TITLES = {"sft": "plain SFT, at its own rate", "anchored": "the recipe", "callback": "TRL with the callback"}
+TITLES = {"sft": "plain SFT, at its own rate", "anchored": "anchored SFT", "callback": "TRL with the callback"}
 OUT = Path("callback")
 
 
@@ -91,7 +91,7 @@ def format_table():
         for run in runs[1:]
     ]
     base = f"skills (n {count_items(skills)}), against the base's {estimate_score(skills, BASE).value:.0%}"
-    return markdown(["", "drift", f"task (n {count_items(task)})", base, "against the recipe"], rows)
+    return markdown(["", "drift", f"task (n {count_items(task)})", base, "against anchored SFT"], rows)
 
 
 def main():

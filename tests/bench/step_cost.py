@@ -81,7 +81,7 @@ def format_table():
         plain, recipe = (fmean(run[method]) for method in METHODS)
         times = f"{plain:.1f}", f"{recipe:.1f}", f"{recipe / plain:.2f}"
         rows.append([PIECES[piece], str(run["kl_rows"]), str(len(run["sft"])), *times])
-    return markdown(["", "`kl_rows`", "steps", "plain SFT, s", "the recipe, s", "ratio"], rows)
+    return markdown(["", "`kl_rows`", "steps", "plain SFT, s", "anchored SFT, s", "ratio"], rows)
 
 
 if __name__ == "__main__":

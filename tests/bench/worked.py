@@ -186,7 +186,7 @@ def format_tables():
     ]
     authors = load_result("refine")["rows"]["authors"]
     shares = ", ".join(f"{authors.get(each, 0)} {each}" for each in ("own", "guided", "original"))
-    scores = markdown(["% [95%]", *head, "measured rate", "steps", "cut off"], arms)
+    scores = markdown(["% [95%]", *head, "learning rate", "steps", "cut off"], arms)
     return "\n\n".join([scores, markdown(["points [95%]", *head], contrasts), f"The refined rows are {shares}."])
 
 

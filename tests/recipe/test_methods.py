@@ -141,7 +141,7 @@ def test_what_does_not_reach_every_arm_is_said():
     lines, given = [], {"aim": "knowledge", "purpose": "mend", "overrides": ["train.defaults.max_completion_length=9"]}
     refinery.init(write_rows("care.jsonl", advice()), write_model(), methods="sdft", log=lines.append, **given)
     refinery.init(write_rows("sums.jsonl", worked()), "lab", methods="sdft", writer="lab", log=lines.append)
-    for phrase in ("also learns reworded questions", "--purpose concern only", "does not reach sdft", "no arm uses"):
+    for phrase in ("also learns reworded questions", "--purpose concern only", "does not reach sdft", "no method uses"):
         assert sum(phrase in line for line in lines) == 1
 
 
@@ -251,7 +251,7 @@ def test_the_four_papers_run_to_their_report_on_the_lab():
     )
     assert done.code == 0, done.err
     arms = ["sft", "raft", "sdft", "dart", "dart_prompted", "agent", "agent_prompted"]
-    assert re.findall(r"(\w+) [\d.]+ GiB", re.search("memory of each arm: (.*)", done.err)[1]) == arms
+    assert re.findall(r"(\w+) [\d.]+ GiB", re.search("memory of each method: (.*)", done.err)[1]) == arms
     assert re.findall(r"(?m)^(\w+) +\d+% .* (?:s|min) *$", done.out) == arms and "Of 16 differences" in done.out
     note = " ".join(done.out.split())
     assert re.search(r"Rows rewritten: raft \d+ of 32, dart \d+ of 32", note)

@@ -230,7 +230,7 @@ def test_a_repair_is_judged_against_the_tuned_model(targets, tuned, model, outco
             ["off-topic declined: learnt", "trained questions: learnt"],
             "learnt to decline",
         ),
-        ({"manner": (0, 90)}, ["the manner: learnt"], "learnt the manner: on 100 new prompts it scores 90%"),
+        ({"manner": (0, 90)}, ["the style: learnt"], "learnt the style: on 100 new prompts it scores 90%"),
         (
             {"outside": (0, 80), "inside": (100, 100)},
             ["off-topic declined: learnt", "on-topic answered: kept"],

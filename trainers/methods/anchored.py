@@ -1,4 +1,4 @@
-"""The recipe: cross-entropy on your rows, while the model is held to its own answers to general prompts.
+"""Anchored SFT: cross-entropy on your rows, while the model is held to its own answers to general prompts.
 
     L = L_SFT + μ · ( mean KL over all tokens + ¼ · mean KL at the first tokens )
 

@@ -64,14 +64,14 @@ class Params(RewriterParams):
     tokens. The answer is what `check` reads in the reference (its last number, last word, letter or box). Rows without
     such a short answer, or whose question already contains it, get no penalty. The manifest counts the former
     (rows_without_short_answer). If no row has a short answer, training is refused unless this and learnability_weight
-    are 0. auto: 1 if the references show their working, else 0."""
+    are 0. auto: 1 if the references show reasoning steps, else 0."""
     leak_share: float = Field(0.2, ge=0, lt=1)
     """The opening share of the text in which the final answer counts as leaked."""
     min_reasoning: int = Field(16, ge=0)
     """Tokens that must come before the final answer, or it counts as leaked."""
     length_cost: float = auto(0.5, ge=0)
     """Penalty for a length outside 0.4 to 1.6 times the original's; the full cost applies at 0.2 and 2.5 times.
-    auto: 0.5 if the references show their working, else 0."""
+    auto: 0.5 if the references show reasoning steps, else 0."""
     repetition_cost: float = Field(0.5, ge=0)
     """Penalty if more than a tenth of the 4-grams are repeated; the full cost applies at four tenths."""
     copy_cost: float = Field(0.0, ge=0)

@@ -102,7 +102,7 @@ class Params(RewriterParams):
     The paper names an embedding model."""
     judge: bool | Literal["if_large"] = auto("if_large")
     """Let the target itself judge the reasoning of rewrites whose answer is right; if_large: if it has 1B parameters or
-    more. For calculations, rules check the working in any case: else the bare result would earn the full reward.
+    more. For calculations, rules check the steps in any case: else the bare result would earn the full reward.
     auto: if_large where the answers are worked out, else false."""
     judge_prompt: Template = JUDGE_PROMPT
     """Template over an example's fields, `reference` and `candidate`; must ask for YES or NO."""
@@ -135,7 +135,7 @@ class Params(RewriterParams):
         reason = "The rewriting agent: an adapter learns by RL to write right answers that are likely and varied."
         setup = replace(setup, steps=cls.outline_rewriting(conditions, "agent"), reason=reason)
         by_rules = conditions.rule in CALCULATIONS
-        instead = "rules check the working" if by_rules else "only final answers are checked"
+        instead = "rules check the reasoning steps" if by_rules else "only final answers are checked"
         unjudged = f"a model under 1B cannot judge reasoning, so {instead}"
         setup = setup.add(**conditions.replace_prompt("rewrite"))
         return setup.warn({unjudged: conditions.are_worked and conditions.parameters < SMALLEST_JUDGE})

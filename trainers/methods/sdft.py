@@ -83,7 +83,7 @@ class Params(DistillParams):
     teacher_ema: float = Field(0.01, gt=0, le=1)
     teacher_prompt: Template | None = auto(TEACHER_PROMPT)
     """`response` is the demonstration; for new facts show `{{ text }}` (a column), the answer, or both. auto asks for
-    reasoning only if the answers have working."""
+    reasoning only if the answers have reasoning steps."""
     skip_tokens: int = auto(3, ge=0)
     """auto is 3, and 0 for answers that are short or have a fixed form."""
     importance_cap: float | None = Field(2.0, gt=0)

@@ -122,17 +122,17 @@ def describe_gaps(spec: Spec, rows: Rows, given: Mapping[str, Any], overrides: S
     beside = {
         "knowledge": "reworded questions",
         "scope": "prompts to decline",
-        "manner": "general prompts in its manner",
+        "manner": "general prompts in its style",
     }
     if rows.aim.name in beside and spec.evaluate.own.keys() & {"reworded", "outside", "manner"}:
-        yield f"the arms learn the file's rows alone; only `{RECIPE}` also learns {beside[rows.aim.name]}"
+        yield f"the methods learn the file's rows alone; only `{RECIPE}` also learns {beside[rows.aim.name]}"
     scored = [name for name, each in spec.train.methods.items() if getattr(each.params, "end_by", "loss") != "loss"]
     if rows.aim.name == "manner" and scored:
-        yield f"{', '.join(scored)}: `end_by` sees the rows' facts, not their manner; `schedule: cosine` ignores it"
+        yield f"{', '.join(scored)}: `end_by` sees the rows' facts, not their style; `schedule: cosine` ignores it"
     if any(name.startswith(EARLIER) for name in spec.evaluate.general):
         yield f"the earlier tasks count as general skill, and only `{RECIPE}` rehearses them"
     if given["writer"] and "writer" not in asking(spec, "model"):
-        yield "no arm uses --writer; raft fuses with it"
+        yield "no method uses --writer; raft fuses with it"
     if spec.train.methods.keys().isdisjoint([RECIPE, REFINED]) and {given["rewrite"], given["purpose"]} != {None}:
         yield f"--rewrite, --no-rewrite and --purpose concern only `{RECIPE}` and `{REFINED}`"
     for path in (path_of(each.partition("=")[0]) for each in overrides):

@@ -22,7 +22,7 @@ def describe_solving(rows: Rows, *, has_writer: bool = False, has_judge: bool = 
         order = "The writer solves each problem with the reference in view, and the judge reads it"
     form = find_common_form([row.answer for row in rows.sample[:: len(rows.sample) // FORM_SAMPLE + 1]])
     restored = f", and gets the file's form ({FORMS[form]})" if form else ""
-    needs = f"A solution needs the right result, its working, true equations and its unit{restored}"
+    needs = f"A solution needs the right result, its reasoning steps, true equations and its unit{restored}"
     return f"{order}. {needs}; else the row keeps its answer"
 
 

@@ -53,7 +53,7 @@ def write_anchors(
     progress: Progress | None = None,
 ) -> WrittenAnchors:
     """Write the answers of `model` to general prompts for another trainer: as token ids for `AnchorCallback`, or with
-    `replay` as finished chats to mix into its rows. `count`: of prompts; by default the recipe's on this machine. The
+    `replay` as finished chats to mix into its rows. `count`: of prompts; by default anchored SFT's on this machine. The
     same call resumes after any stop."""
     progress = progress or Progress()
     spec = write_anchors_spec(str(model), Path(to), replay=replay, count=count, overrides=overrides, log=progress.note)

@@ -204,7 +204,7 @@ def _describe_plan(check: dict[str, Any]) -> Iterator[str]:
         plain += f", or by the writer itself if it passes as a judge of {len(KNOWN_PAIRS)} known pairs"
     yield f"Each answer is checked against its passage by {plain}; a pair that fails is left out."
     if not can_embed():
-        yield f"The questions get no further wordings, since an encoder must check those: {install_command('embed')}"
+        yield f"The questions get no paraphrases, since an encoder must check those: {install_command('embed')}"
 
 
 def forecast_questions(spec: Spec) -> tuple[list[StepForecast], list[str]]:
