@@ -1,4 +1,4 @@
-"""Keep a rewrite only if it means the same as the reference, by the cosine of sentence embeddings (RAFT Eqs 2 and 3).
+"""Keep a rewrite only if it stays on the reference's subject, by the cosine of embeddings (RAFT Eqs 2 and 3).
 
     s = cos(phi(y), phi(y~));   y~ stays if s >= min_cosine, else the reference y comes back
 

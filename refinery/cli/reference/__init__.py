@@ -57,7 +57,7 @@ together, and [the glossary](glossary.md) the words. A spec is one YAML file: `r
 `refinery validate` checks it, and editors complete it from [the JSON Schema](../specs/refinery.schema.json).
 
 A graph's steps read the rows of `source`, of a name under `sources`, or of earlier steps. Each row has a prompt,
-`answer` (the reference, which no step of the graph changes), `response` (what would be trained on, at first the
+`answer` (the reference, which no row operation changes), `response` (what would be trained on, at first the
 answer) and `candidates`. A row operation gives every row one outcome: kept, changed, fell_back (the reference is its
 response again, and later row operations leave it alone) or dropped. A table operation sees all rows at once and may
 also make new ones (created). Every outcome has a reason, "ok" where there is nothing to say, and the scores that

@@ -230,7 +230,7 @@ def outline_curves(rows: Rows, settings: Settings) -> Block:
     first = round(min(0.25, least / most), 3)
     tune = Block(
         rate_multiple=Entry(RATE_MULTIPLES, "of the measured learning rate; one training run each"),
-        stop_after=Entry([first, 2 * first, 1], "shares of the budget of steps; at 1 a run ends by itself"),
+        stop_after=Entry([first, round(3 * first, 3), 1], "shares of the budget of steps; at 1 a run ends by itself"),
     )
     select = Entry({"keep": "general"}, "of the points near a method's best task score, the one that keeps most")
     return Block(train=Block(tune=tune, select=select))
