@@ -28,8 +28,6 @@ detected at the 5% level with 80% power; `p_worse`: one-sided p for a loss of th
 
 EXPORTED_TITLES = {
     "MDE, points": "Would find, points",
-    "Multiple choice": "By ranking choices",
-    "Generative": "By writing",
     "Time per run": "Time of one training",
     "KL, nats per token": "KL, nats a token",
     "entropy of the next token, last": "entropy of the next word, last",

@@ -51,4 +51,4 @@ def test_a_slice_runs_from_rows_to_report(tmp_path: Path, monkeypatch: pytest.Mo
     (page,) = tmp_path.rglob("*.html")
     text = page.read_text("utf-8")
     assert "SmolLM2-135M-Instruct" in text or "smollm2" in text
-    assert "raft" in text and "Generative (" in text
+    assert "raft" in text and all(f"{name} (n 2" in page.with_suffix(".md").read_text("utf-8") for name in asked)

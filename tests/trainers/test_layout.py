@@ -11,6 +11,7 @@ from refinery.models.local.packing import can_share, lay
 from tests.tiny import tiny_model
 from tests.trainers.conftest import JobMaker, gap
 from tests.trainers.test_distill import build
+from tests.trainers.two_processes import steady
 from trainers.train import train
 
 PROMPTS = [[5, 6, 7, 8, 9], [20, 21, 22], [5, 6, 7, 8, 9], [5, 6, 7, 8, 9], [20, 21, 22]]
@@ -77,6 +78,7 @@ def test_which_models_can(model: Any) -> None:
 @pytest.mark.slow
 def test_training_is_the_same_either_way(job: JobMaker, monkeypatch: pytest.MonkeyPatch) -> None:
     """Rollouts and answers behind one prompt: with and without, to rounding."""
+    steady(monkeypatch.setattr)
     params = {"learning_rate": 1e-3, "rollouts": 2, "max_completion_length": 6, "balance": 1.0}
     trainer, _ = build(job("raft", **params))
     assert trainer.shares

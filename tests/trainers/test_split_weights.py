@@ -89,7 +89,7 @@ def test_tied_weights_are_gathered_too(job: JobMaker, tmp_path: Path, tied: str,
     for each, work, processes in ((one, split_processes.work, 2), (alone, two_processes.work, 1)):
         ended = together.run(work, each, processes)
         assert ended.codes == [0] * processes, ended.said
-    assert gap(directory(alone), directory(one)) < STEADY
+    assert gap(directory(alone), directory(one)) < 1e-4  # a tenth of a step; an adapter's rounding comes to 1e-5
 
 
 @pytest.mark.slow

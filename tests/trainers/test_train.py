@@ -92,6 +92,7 @@ def tied(tmp_path: Path) -> str:
 
     config = LlamaForCausalLM.config_class.from_pretrained(tiny_model())
     config.tie_word_embeddings = True
+    torch.manual_seed(0)
     LlamaForCausalLM(config).save_pretrained(tmp_path / "tied")
     AutoTokenizer.from_pretrained(tiny_model()).save_pretrained(tmp_path / "tied")
     return str(tmp_path / "tied")

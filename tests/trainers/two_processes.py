@@ -14,14 +14,14 @@ STEADY = 1e-5
 """How far apart weights may end after three steps of AdamW at 1e-3 with `steady`."""
 
 
-def steady() -> None:
+def steady(replace: Any = setattr) -> None:
     """An AdamW that does not blow gradients of mere rounding up to whole steps: sums over processes differ in them."""
     real = torch.optim.AdamW.__init__
 
     def init(self: Any, *args: Any, **kwargs: Any) -> None:
         real(self, *args, **{**kwargs, "eps": 1e-6})
 
-    torch.optim.AdamW.__init__ = init  # type: ignore[method-assign]
+    replace(torch.optim.AdamW, "__init__", init)
 
 
 def stored(self: Any, prompt_ids: list[list[int]], *rest: Any) -> list[list[int]]:
