@@ -106,6 +106,7 @@ def run_piece(piece, more=()):
     else:
         spec = load_piece(piece, more)
     data, chosen = run_to_choice(spec)
+    data = replace(data, checkpoints={chosen: data.checkpoints[chosen][-1:]})  # an earlier seed only tuned
     save_method(piece, data, chosen, read_cost(start) if domain.is_timed else {})
     return spec, data.checkpoints[chosen][0]
 

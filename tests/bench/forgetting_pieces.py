@@ -8,6 +8,7 @@ import yaml
 
 from evals.compare.items import BASE
 from refinery.ops._rewrite_presets import SENTENCE
+from refinery.recipe.aims.comparing import RATE_MULTIPLES
 from refinery.recipe.outline import format_value
 
 SMALL, MIDDLE, LARGE = (f"HuggingFaceTB/SmolLM2-{size}-Instruct" for size in ("135M", "360M", "1.7B"))
@@ -86,7 +87,7 @@ LENGTHS_3B = ["evaluate.lengths.skills_thinking=1024", "evaluate.lengths.skills_
 a function."""
 SHORT_3B = [FEW, *LENGTHS_3B, UNMERGED, "train.defaults.epochs=2"]
 DOMAINS = {
-    "topics": Domain("topics", SMALL, dict.fromkeys(FAMILY, 3), [FEW], None),
+    "topics": Domain("topics", SMALL, dict.fromkeys([*FAMILY, "tuned", "wise_ft"], 3), [FEW], None),
     "topics350": Domain("topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),
     "topics1500": Domain("topics", OLMO, dict.fromkeys(DEFAULT_ARMS, 1), [FEW], None, is_compared=True),
     "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3, is_compared=True),
@@ -242,11 +243,20 @@ def vary_recipe(spec, rows, min_epochs, sums):
     return changes | ({"sources.sums": {"shipped": "sum_prompts", "limit": sums}} if sums else {})
 
 
+def tune_sft(spec, rows):
+    """The grid of `--curves`. Of the settings within one validation row of the best, the least drifted is taken."""
+    grid = {"rate_multiple": RATE_MULTIPLES, "stop_after": [0.05, 0.15, 1]}
+    select = {"train.select.within": 0.06, "train.select.max_drift": 0.001}
+    return {"method": {"method": "sft"}, "train.tune": grid, **select}
+
+
 FEWER_KINDS = ["own_answers", "own_openings", "own_solutions"]
 """The anchors without the short questions and the harmful requests."""
 MEASURED_ARMS = {
     **{name: partial(vary_recipe, min_epochs=epochs, sums=sums) for name, (epochs, sums) in TRIALS.items()},
     "sft": change_method,
+    "tuned": tune_sft,
+    "wise_ft": lambda spec, rows: {"method": {"method": "wise_ft"}},
     "lora": lambda spec, rows: change_method(spec, rows, lora=True),
     "raft": lambda spec, rows: {"method": distil_as_sft(spec, "raft", "epochs"), "train.gate": "off"},
     "sdft": lambda spec, rows: {"method": distil_as_sft(spec, "sdft", "epochs"), "train.gate": "off"},
@@ -276,5 +286,6 @@ def list_overrides(piece, written):
     if domain.rate and method["method"] == "anchored":
         changes = FIXED_ANCHORS | changes
     changes = changes if domain.rate else prune_graph(written, method) | changes
-    changes |= {"train.methods": {piece.arm: method}, "train.select.among": [piece.arm], "train.seeds": [piece.seed]}
+    seeds = sorted({0, piece.seed}) if piece.arm == "tuned" else [piece.seed]  # the first seed tunes for all
+    changes |= {"train.methods": {piece.arm: method}, "train.select.among": [piece.arm], "train.seeds": seeds}
     return [*domain.overrides, *(f"{key}={format_value(value)}" for key, value in changes.items())]

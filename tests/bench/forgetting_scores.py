@@ -13,6 +13,8 @@ RESULTS = Path(__file__).parent / "results" / "forgetting"
 NAMES = {
     BASE: "base",
     "sft": "plain SFT",
+    "tuned": "tuned SFT",
+    "wise_ft": "WiSE-FT",
     "low_rate": "low rate",
     "lora": "LoRA",
     "sdft": "SDFT",
