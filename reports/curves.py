@@ -104,5 +104,5 @@ def describe_same_score(data: ReportData) -> str:
         clauses.append(f"the base has {numbers.score_interval(base)}")
     task, general = points[0].task, points[0].general
     assert general is not None
-    where = f"{numbers.percent(level, 0)} or more of {numbers.counted(task.n, 'validation row')}"
-    return f"At {where}, the best general mean (n {numbers.count(general.n_items)}) is: {'; '.join(clauses)}."
+    among = f"Among the settings that reach {numbers.percent(level, 0)} on {numbers.counted(task.n, 'validation row')}"
+    return f"{among}, the best general mean (n {numbers.count(general.n_items)}) is: {'; '.join(clauses)}."

@@ -34,7 +34,7 @@ def test_the_page_says_what_each_method_keeps_at_the_highest_score_that_two_reac
     shown = with_grid(data, GRID)
     said = curves.describe_same_score(shown)
     assert said.startswith(
-        "At 90% or more of 20 validation rows, the best general mean (n 40) is: "
+        "Among the settings that reach 90% on 20 validation rows, the best general mean (n 40) is: "
         "sft_raw 40.0% [32.9, 47.1]; raft 60.0% [52.9, 67.1]; sft_close never gets there; the base has 9"
     )
     assert Paragraph(said) in verdict.render(shown)

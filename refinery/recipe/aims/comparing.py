@@ -232,7 +232,8 @@ def outline_curves(rows: Rows, settings: Settings) -> Block:
         rate_multiple=Entry(RATE_MULTIPLES, "of the measured learning rate; one training run each"),
         stop_after=Entry([first, round(3 * first, 3), 1], "shares of the budget of steps; at 1 a run ends by itself"),
     )
-    select = Entry({"keep": "general"}, "of the points near a method's best task score, the one that keeps most")
+    rule = {"keep": "general", "within": 0.02}
+    select = Entry(rule, "within two points of a method's best validation score, the setting that retains most skill")
     return Block(train=Block(tune=tune, select=select))
 
 
