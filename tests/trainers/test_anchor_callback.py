@@ -93,13 +93,14 @@ class KlInTheLoss(Trainer):
 @pytest.mark.parametrize("lora", [False, True], ids=["full", "lora"])
 def test_gradients_equal_those_of_the_term_inside_the_loss(tmp_path, anchors, lora, monkeypatch):
     monkeypatch.setattr(divergence, "PASS_TOKENS", 20)
-    inside = make_trainer(tmp_path, model=load_model(lora=lora), kind=KlInTheLoss)
+    gentle = {"learning_rate": 0.01}  # at 0.05 the steps overshoot, and each multiplies the rounding of the last
+    inside = make_trainer(tmp_path, model=load_model(lora=lora), kind=KlInTheLoss, **gentle)
     callback = AnchorCallback(anchors, kl_rows=KL_ROWS, protected_rank=0)
     accumulating = {"per_device_train_batch_size": 2, "gradient_accumulation_steps": 2, "gradient_checkpointing": True}
-    beside = make_trainer(tmp_path, callback, model=load_model(lora=lora), **accumulating)
-    assert_same(finish(beside), expected := finish(inside), atol=5e-5)
+    beside = make_trainer(tmp_path, callback, model=load_model(lora=lora), **accumulating, **gentle)
+    assert_same(finish(beside), expected := finish(inside), atol=1e-5)
     with pytest.raises(AssertionError):
-        assert_same(finish(make_trainer(tmp_path, model=load_model(lora=lora))), expected)
+        assert_same(finish(make_trainer(tmp_path, model=load_model(lora=lora), **gentle)), expected)
     steps = beside.state.log_history[:4]
     assert [step["anchor_kl"] for step in steps] == pytest.approx(inside.kls, rel=1e-4, abs=1e-5)
     assert steps[-1]["drift"] == pytest.approx(write_out_kl(beside.model, load_model(), HELD_OUT).item(), abs=1e-5)
