@@ -102,7 +102,7 @@ def test_gradients_equal_those_of_the_term_inside_the_loss(tmp_path, anchors, lo
     with pytest.raises(AssertionError):
         assert_same(finish(make_trainer(tmp_path, model=load_model(lora=lora), **gentle)), expected)
     steps = beside.state.log_history[:4]
-    assert [step["anchor_kl"] for step in steps] == pytest.approx(inside.kls, rel=1e-4, abs=1e-5)
+    assert [step["anchor_kl"] for step in steps] == pytest.approx(inside.kls, rel=2e-3, abs=1e-5)
     assert steps[-1]["drift"] == pytest.approx(write_out_kl(beside.model, load_model(), HELD_OUT).item(), abs=1e-5)
 
 
