@@ -250,6 +250,15 @@ def test_quotes_that_do_not_pair(tmp_path: Path) -> None:
     assert [each[-2:] for each in found(path)] == [("open_quote", "2"), ("", "3")]
 
 
+@pytest.mark.parametrize("separator", ",;\t|")
+@pytest.mark.parametrize("note", ["note", "note (a, b)", "note (a; b)", "note (a|b)"])
+def test_separators_in_a_column_name_and_in_code_are_text(tmp_path: Path, separator: str, note: str) -> None:
+    rows = [{"question": f"Why {n}?", "answer": "['a', 'b', 'c'" + "; x" * n + "]", note: "n"} for n in range(4)]
+    with open(tmp_path / "rows.csv", "w", newline="") as file:
+        csv.writer(file, delimiter=separator).writerows([rows[0].keys(), *(row.values() for row in rows)])
+    assert [raw.values for raw in read_path(tmp_path / "rows.csv")] == rows
+
+
 def test_a_second_header_may_have_another_order(tmp_path: Path) -> None:
     path = tmp_path / "a.csv"
     path.write_text("question,answer\nq,a\n\ufeffanswer,question\nb,r\n", "utf-8")

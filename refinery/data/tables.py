@@ -6,13 +6,14 @@ Lines above the header, empty rows and columns, and repeated headers (concatenat
 import csv
 import datetime
 import re
-from collections import Counter, defaultdict, deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from io import StringIO
 from itertools import chain, islice
 from pathlib import Path
+from statistics import mode
 from typing import Any, NamedTuple
 
 from refinery.data import Raw, limits
@@ -22,6 +23,7 @@ from refinery.data.formats.number_formats import show_plain
 from refinery.errors import UserError, one_line
 
 SEPARATORS = ",;\t|"
+ANY_SEPARATOR = re.compile(f"[{SEPARATORS}]")
 LOOKED_AT = 100
 """Rows sampled to detect the separator and the header."""
 MOST = limits.ROW_BYTES
@@ -82,9 +84,8 @@ def open_delimited(content: Content, usual: str, *, has_header: bool = True) -> 
         spaced = len(header) > 1 and all(name.startswith(" ") for name in header[1:])
         return Records(_read_records(content, separator, len(header), spaced), above, where), separator
     text = content.head.decode(content.encoding, "replace").removeprefix("\ufeff")
-    fits = {each: _find_width(_sample(text, each)) for each in [usual, *SEPARATORS.replace(usual, "")]}
-    separator = max(fits, key=lambda each: fits[each][1])
-    width = fits[separator][0]
+    separator = _find_separator(text, usual)
+    width = mode([len(row) for row in _sample(text, separator) if len(row) > 1 and any(row)] or [1])
     records = _read_records(content, separator, width, False)
     joined = ((line, cells and _join_single_quoted(cells, separator, width), how) for line, cells, how in records)
     return Records(_under_numbers(joined, width), 0, where), separator
@@ -95,15 +96,6 @@ def _read_records(content: Content, separator: str, width: int, spaced: bool) ->
     with content.text() as file:
         lines = (line or LONG_LINE for line in limits.bounded_lines(file))
         yield from _records(lines, separator, width, spaced, partial(_quoted_lines, content, separator))
-
-
-def _find_width(rows: Sequence[Sequence[str]]) -> tuple[int, float]:
-    """Return (the commonest width, how well the separator fits). A space after it suggests a comma in a sentence."""
-    weights: dict[int, float] = defaultdict(float)
-    for row in rows:
-        if len(row) > 1 and any(row):
-            weights[len(row)] += 0.5 if row[1].startswith(" ") else 1
-    return max(weights.items(), key=lambda each: each[1], default=(1, 0.0))
 
 
 def _under_numbers(records: Iterable[Record], width: int) -> Iterator[Record]:
@@ -215,15 +207,28 @@ def _cell(value: Any) -> str:
 
 
 def _layout(content: Content, usual: str) -> tuple[str, int, list[str]]:
-    """(separator, records above the header, header). csv.Sniffer fails on about half of the files with long answers."""
+    """(separator, records above the header, header)."""
     text = content.head.decode(content.encoding, "replace").removeprefix("\ufeff")
     hint = re.match(r"sep=(.)\r?\n", text)  # for Excel
-    separators = [hint[1]] if hint else [usual, *SEPARATORS.replace(usual, "")]
-    samples = {each: _sample(text, each) for each in separators}
-    separator = max(separators, key=lambda each: _agreement(samples[each]))
-    rows = samples[separator][1:] if hint else samples[separator]
+    separator = hint[1] if hint else _find_separator(text, usual)
+    rows = _sample(text, separator)[bool(hint) :]
     above = _header(rows)
     return separator, above + bool(hint), rows[above] if rows else []
+
+
+def _find_separator(text: str, usual: str) -> str:
+    """Only a separator that the header has can be the table's: answers hold all of them as text."""
+    lines = [line for line in text.splitlines()[:LOOKED_AT] if ANY_SEPARATOR.search(line)]
+    headers = (at for at, line in enumerate(lines) if is_header(ANY_SEPARATOR.split(line.replace('"', ""))))
+    table = lines[next(headers, 0) :]
+    possible = [each for each in usual + SEPARATORS if table and each in table[0]]
+    sample = "\n".join(table).replace("'", "")  # the sniffer takes apostrophes for quotes
+    sniffer = csv.Sniffer()
+    sniffer.preferred = list("\t;|,")  # a comma in every row is likeliest to be text
+    try:
+        return sniffer.sniff(sample, "".join(possible)).delimiter
+    except csv.Error:  # one column, or rows of uneven width
+        return possible[0] if possible else usual
 
 
 def _sample(text: str, separator: str) -> list[list[str]]:
@@ -231,16 +236,6 @@ def _sample(text: str, separator: str) -> list[list[str]]:
     with suppress(csv.Error):
         rows.extend(islice(csv.reader(StringIO(text, newline=""), delimiter=separator), LOOKED_AT))
     return rows[:-1] if len(text) >= HEAD // 4 and 1 < len(rows) < LOOKED_AT else rows  # last may be truncated
-
-
-def _agreement(rows: Sequence[Sequence[str]]) -> tuple[bool, float]:
-    """(whether the header has known column names, share of rows as wide as the header); 0 for a single column."""
-    above = _header(rows)
-    width = len(rows[above]) if rows else 0
-    if width < 2:
-        return False, 0.0
-    under = [len(row) == width for row in rows[above + 1 :] if any(row)]
-    return tells(rows[above]), sum(under) / (len(under) or 1)
 
 
 def _header(rows: Sequence[Sequence[str]]) -> int:
