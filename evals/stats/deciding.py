@@ -3,21 +3,19 @@
 import math
 from collections.abc import Sequence
 
-import numpy as np
 from scipy import stats as distributions
+from statsmodels.stats.multitest import multipletests
 
 from evals.stats.means import Mean
+from refinery.graph.garbage import few_collections
 
 
 def holm(p_values: Sequence[float]) -> list[float]:
     """Holm's adjusted p values, in the order given: reject where one is at most the family's level."""
-    # written out, since statsmodels runs the garbage collector in each call, which takes long beside torch
-    p = np.asarray(p_values, dtype=float)
-    order = np.argsort(p, kind="stable")
-    raised = np.minimum(1.0, np.maximum.accumulate(p[order] * (len(p) - np.arange(len(p)))))
-    adjusted = np.empty_like(p)
-    adjusted[order] = raised
-    return [float(x) for x in adjusted]
+    if not len(p_values):
+        return []
+    with few_collections():  # statsmodels collects garbage in each call
+        return multipletests(p_values, method="holm")[1].tolist()
 
 
 def noninferiority(difference: Mean, margin: float) -> float:

@@ -7,12 +7,12 @@ run resumes row by row. Rows that fell back earlier pass through every later row
 once and runs as a whole (refinery/graph/table_step.py).
 """
 
-import gc
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 
 from refinery.errors import RowError
 from refinery.graph.cluster.limits import check_tables
+from refinery.graph.garbage import few_collections
 from refinery.graph.load_sources import Arrivals, arriving
 from refinery.graph.privacy import restrict_store
 from refinery.graph.results import Callback, StepProgress, StepResult
@@ -106,7 +106,7 @@ def run_graph(
             restrict_store(store, spec)
             stack.enter_context(store.run_lock())
             run_id = stack.enter_context(_own_run(spec, store))
-        stack.enter_context(_few_collections())
+        stack.enter_context(few_collections())
         stack.enter_context(using_device(spec.device))
         take_left(store)
         return event_loop.run(bring_up(stack.enter_context(Journal(store)), run_id))
@@ -140,22 +140,6 @@ async def _release_idle(services: Services, step: Step, remaining: Sequence[Step
     if idle := [name for name in opened if specs[name] not in needed]:
         await services.release(idle)
         release_memory()
-
-
-@contextmanager
-def _few_collections() -> Iterator[None]:
-    """Make garbage collection rare: rows create few cycles, and scanning all imported objects for them takes a sixth of
-    the run time. Objects that the caller has frozen stay frozen."""
-    before, frozen = gc.get_threshold(), gc.get_freeze_count() > 0
-    if not frozen:
-        gc.freeze()
-    gc.set_threshold(50_000, 20, 20)
-    try:
-        yield
-    finally:
-        gc.set_threshold(*before)
-        if not frozen:
-            gc.unfreeze()
 
 
 @contextmanager

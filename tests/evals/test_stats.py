@@ -6,7 +6,6 @@ import numpy as np
 import pytest
 from scipy import stats as scipy_stats
 from statsmodels.stats.contingency_tables import mcnemar as oracle_mcnemar
-from statsmodels.stats.multitest import multipletests
 from statsmodels.stats.proportion import proportion_confint
 from statsmodels.stats.weightstats import DescrStatsW, ttost_paired
 
@@ -41,10 +40,9 @@ def test_mcnemar_is_statsmodels(lost: int, gained: int) -> None:
     assert stats.mcnemar(lost, gained) == pytest.approx(expected)
 
 
-def test_holm_is_statsmodels() -> None:
-    for size in (1, 2, 7):
-        p = np.random.default_rng(size).uniform(0, 0.1, size)
-        assert stats.holm(p) == pytest.approx(list(multipletests(p, method="holm")[1]))
+def test_holm_by_hand() -> None:
+    assert stats.holm([0.04, 0.01, 0.03, 0.6]) == pytest.approx([0.09, 0.04, 0.09, 0.6])
+    assert stats.holm([0.7, 0.6]) == [1, 1] and stats.holm([]) == []
 
 
 def test_noninferiority_is_the_lower_test_of_statsmodels_tost() -> None:
