@@ -112,18 +112,13 @@ def _kappa_row(kind: str, verdicts: Mapping[str, Mapping[str, str]], raters: Seq
 def kappa(table: np.ndarray) -> float | None:
     """Kappa of a (rows, raters) table of choice indices: Cohen's (1960) for two raters, Fleiss's (1971) for more. None
     if chance agreement is 1 or there are no rows."""
-    n, raters = table.shape
-    if not n:
+    from statsmodels.stats import inter_rater  # commands that measure nothing start without it
+
+    if len(np.unique(table)) < 2:
         return None
-    if raters == 2:
-        observed = float(np.mean(table[:, 0] == table[:, 1]))
-        shares = [np.bincount(table[:, r], minlength=len(CHOICES)) / n for r in (0, 1)]
-        expected = float(shares[0] @ shares[1])
-    else:
-        counts = np.stack([(table == choice).sum(1) for choice in range(len(CHOICES))], axis=1)
-        observed = float(np.mean((np.sum(counts**2, 1) - raters) / (raters * (raters - 1))))
-        expected = float(np.sum((counts.sum(0) / (n * raters)) ** 2))
-    return None if expected >= 1 else (observed - expected) / (1 - expected)
+    if table.shape[1] == 2:
+        return float(inter_rater.cohens_kappa(inter_rater.to_table(table)[0], return_results=False))
+    return float(inter_rater.fleiss_kappa(inter_rater.aggregate_raters(table)[0]))
 
 
 def _bootstrap(table: np.ndarray) -> Interval:

@@ -1,9 +1,8 @@
-"""Preferences: verdicts by hand, kappas against scikit-learn and statsmodels."""
+"""Preferences: verdicts by hand, kappas against scikit-learn and by hand."""
 
 import numpy as np
 import pytest
 from sklearn.metrics import cohen_kappa_score
-from statsmodels.stats.inter_rater import aggregate_raters, fleiss_kappa
 
 from refinery.diagnostics import preference
 from refinery.diagnostics._pairs import paired
@@ -55,12 +54,18 @@ def test_majority():
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_kappas_equal_the_libraries(seed):
+def test_cohens_kappa_equals_scikit_learns(seed):
     rng = np.random.default_rng(seed)
     truth = rng.integers(0, 3, 40)
-    table = np.stack([np.where(rng.random(40) < 0.6, truth, rng.integers(0, 3, 40)) for _ in range(4)], axis=1)
-    assert kappa(table[:, :2]) == pytest.approx(cohen_kappa_score(table[:, 0], table[:, 1], labels=[0, 1, 2]))
-    assert kappa(table) == pytest.approx(fleiss_kappa(aggregate_raters(table, n_cat=3)[0]))
+    table = np.stack([np.where(rng.random(40) < 0.6, truth, rng.integers(0, 3, 40)) for _ in range(2)], axis=1)
+    assert kappa(table) == pytest.approx(cohen_kappa_score(table[:, 0], table[:, 1], labels=[0, 1, 2]))
+
+
+def test_fleiss_kappa_by_hand():
+    """7 of 12 pairs of raters agree, and by chance (6² + 4² + 2²) / 12² would."""
+    table = np.array([[0, 0, 0], [1, 1, 1], [0, 0, 2], [0, 1, 2]])
+    assert kappa(table) == pytest.approx((7 / 12 - 56 / 144) / (1 - 56 / 144))
+    assert kappa(table[:1]) is None and kappa(table[:0]) is None
 
 
 def test_two_raters():
