@@ -17,7 +17,6 @@ Meanings = dict[str, tuple[str, str]]
 BINS = 20
 PERMUTATIONS = 1000
 
-_Z = 1.959963985
 
 
 def row(family: str, name: str, value: float | None, n: int, interval: Interval = (None, None), **detail: Any) -> Row:
@@ -71,13 +70,12 @@ def t_975(df: int) -> float:
 
 def wilson(count: float, n: int) -> Interval:
     """95% interval of a share (Wilson 1927); none for no rows. `count` may hold halves."""
-    # written out, since importing scipy.stats or statsmodels would delay the first screen of `diagnose` by a second
+    from statsmodels.stats.proportion import proportion_confint
+
     if not n:
         return None, None
-    share, z2 = count / n, _Z * _Z
-    middle = (share + z2 / (2 * n)) / (1 + z2 / n)
-    half = _Z / (1 + z2 / n) * math.sqrt(share * (1 - share) / n + z2 / (4 * n * n))
-    return max(0.0, middle - half), min(1.0, middle + half)
+    low, high = proportion_confint(count, n, method="wilson")
+    return float(low), float(high)
 
 
 def share_row(family: str, name: str, flags: np.ndarray, **detail: Any) -> Row:

@@ -1,8 +1,8 @@
-"""Histograms, Wilson's interval against statsmodels, ratios against a bootstrap."""
+"""Histograms, Wilson's interval against SciPy, ratios against a bootstrap."""
 
 import numpy as np
 import pytest
-from statsmodels.stats.proportion import proportion_confint
+from scipy.stats import binomtest
 
 from refinery.diagnostics._numbers import (
     fraction_row,
@@ -22,8 +22,8 @@ def test_histogram_counts_what_lies_outside_at_its_ends():
 
 
 @pytest.mark.parametrize("count, n", [(0, 5), (5, 5), (1, 3), (37, 120), (499, 1000)])
-def test_wilson_equals_statsmodels(count, n):
-    assert wilson(count, n) == pytest.approx(proportion_confint(count, n, method="wilson"), abs=1e-9)
+def test_wilson_equals_scipys(count, n):
+    assert wilson(count, n) == pytest.approx(binomtest(count, n).proportion_ci(method="wilson"), abs=1e-9)
 
 
 def test_no_rows():
