@@ -20,7 +20,7 @@ from refinery.store.store import Row, Store
 from reports.blocks import Explorer
 
 if TYPE_CHECKING:  # scipy.stats is slow to import
-    from evals.compare.stages import Matrix
+    from evals.measures.stages import Matrix
 
 VALIDATION = "heldout_validation"
 """The benchmark that settings are chosen on: the spec's own validation split."""

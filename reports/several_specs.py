@@ -57,8 +57,8 @@ def _table(reports: Sequence[ReportData]) -> list[Block]:
                     "General change": numbers.points_interval(general.vs_base if general else None),
                     "Damage recovered": "the baseline" if name == comparison.baseline else recovered,
                     "Seeds": numbers.count(method.n_seeds),
-                    "General skill": method.verdict.general.outcome
-                    if method.verdict and method.verdict.general
+                    "General skill": method.outcomes.general.outcome
+                    if method.outcomes and method.outcomes.general
                     else "",
                 }
             )

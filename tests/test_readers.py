@@ -254,7 +254,7 @@ def test_quotes_that_do_not_pair(tmp_path: Path) -> None:
 @pytest.mark.parametrize("note", ["note", "note (a, b)", "note (a; b)", "note (a|b)"])
 def test_separators_in_a_column_name_and_in_code_are_text(tmp_path: Path, separator: str, note: str) -> None:
     rows = [{"question": f"Why {n}?", "answer": "['a', 'b', 'c'" + "; x" * n + "]", note: "n"} for n in range(4)]
-    with open(tmp_path / "rows.csv", "w", newline="") as file:
+    with (tmp_path / "rows.csv").open("w", newline="") as file:
         csv.writer(file, delimiter=separator).writerows([rows[0].keys(), *(row.values() for row in rows)])
     assert [raw.values for raw in read_path(tmp_path / "rows.csv")] == rows
 

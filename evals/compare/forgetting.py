@@ -11,17 +11,17 @@ and method M:
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from evals import stats
 from evals.compare import estimates as paired
-from evals.compare.changes import changed_items
 from evals.compare.comparable import judge
 from evals.compare.differences import Differences
-from evals.compare.items import BASE, Panel, Panels, align_items, apart
-from evals.compare.results import Comparison, Effect, MethodResult
+from evals.compare.items import BASE, Panel, Panels, align_items, group_by_benchmark
+from evals.compare.lines import adjust, measure_benchmark, measure_mean, select_means
+from evals.compare.results import CENTRED, MEANS, Compared, Comparison, Line
 from evals.compare.task_verdict import select_task
-from evals.compare.verdict import judge_model, select_skills
+from evals.compare.verdict import judge_model
 from refinery.records import Score
 
 
@@ -52,88 +52,69 @@ def compare_panels(
     of one benchmark. `repairs` maps a method to the tuned model that it repairs."""
     every = [*loaded.found, *loaded.beside]
     names = list(dict.fromkeys(name for panel in every for name in panel.values if name != BASE))
-    kinds = {kind: [panel for panel in loaded.found if panel.kind == kind] for kind in ("domain", "general")}
+    kinds = {kind: [panel for panel in loaded.found if panel.kind == kind] for kind in MEANS}
     kinds["domain"], differences = select_task(kinds["domain"]), Differences(seed)
     whole = {kind: [n for n in names if all(n in p.values for p in found)] for kind, found in kinds.items() if found}
-    results = {}
+    results = []
     for name in names:
-        effects: dict[str, dict[str, Effect]] = {"domain": {}, "general": {}}
-        for panel in loaded.found:
-            if name in panel.values and panel.benchmark not in effects[panel.kind]:
-                same = [p for p in loaded.found if (p.kind, p.benchmark) == (panel.kind, panel.benchmark)]
-                same = [p for p in same if name in p.values]
-                effects[panel.kind][panel.benchmark] = _effect(same, name, baseline, margin, differences)
-        task = kinds["domain"] if name in whole.get("domain", ()) else []
-        general = kinds["general"] if name in whole.get("general", ()) else []
-        skills = select_skills(general, name)
-        results[name] = MethodResult(
-            name=name,
-            n_seeds=paired.runs([panel for panel in every if name in panel.values], [name]),
-            domain=effects["domain"],
-            general=effects["general"],
-            domain_mean=_effect(task, name, baseline, margin, differences) if task else None,
-            general_mean=_effect(skills, name, baseline, margin, differences) if skills else None,
-            general_centred=_centred(skills, name, baseline, margin, differences),
-            general_apart={
-                how: _effect(select_skills(panels, name), name, baseline, margin, differences)
-                for how, panels in apart(general).items()
-            },
-            verdict=judge_model(
-                loaded, name, tuned=(repairs or {}).get(name, ""), margin=margin, differences=differences
-            ),
-        )
+        method = _Method(name, baseline, margin, differences)
+        benchmarks = group_by_benchmark([panel for panel in loaded.found if name in panel.values])
+        lines = [method.measure_benchmark(panels) for panels in benchmarks.values()]
+        means = method.measure_means({kind: kinds[kind] for kind in whole if name in whole[kind]})
+        tuned = (repairs or {}).get(name, "")
+        outcomes = judge_model(loaded, name, tuned=tuned, margin=margin, differences=differences)
+        n_seeds = paired.runs([panel for panel in every if name in panel.values], [name])
+        results.append(Compared(BASE, name, lines, means, outcomes=outcomes, n_seeds=n_seeds))
     notes = [f"{n}: no {kind} mean, as it lacks a benchmark" for kind in whole for n in names if n not in whole[kind]]
     unsure = {panel.benchmark: paired.unsure(panel.clusters) for panel in loaded.found}
     notes += [f"{of}: neither it nor a mean with it has an interval, as {why}" for of, why in unsure.items() if why]
     notes += filter(None, (paired.pairing(loaded.found, name, baseline) for name in names if name != baseline))
-    return Comparison(baseline, margin, _with_holm(results), [*loaded.notes, *notes])
+    methods = {each.name: each for each in adjust(results, kinds=["general"])}
+    return Comparison(baseline, margin, methods, [*loaded.notes, *notes])
 
 
-def _effect(panels: Sequence[Panel], name: str, baseline: str, margin: float, differences: Differences) -> Effect:
-    change, seed = differences.measure(panels, name, BASE).change, differences.seed
-    missing = "" if all(baseline in panel.values for panel in panels) else "the baseline has no score"
-    missing = "this is the baseline" if name == baseline else missing
-    panels, with_baseline = align_items(panels, [name, BASE]), align_items(panels, [name, BASE, baseline])
-    vs_base = paired.describe_mean(change, panels, [name, BASE], margin)
-    pooled = paired.ratio(with_baseline, [name, baseline], paired.as_they_are, "the baseline's score", missing)
-    one = len({panel.benchmark for panel in panels}) == 1
-    runs = [pair for panel in panels if one for pair in zip(*paired.rows(panel, [name, BASE]), strict=True)]
-    changes = [stats.Changes(*changed_items(base, method).counts) for method, base in runs]
-    return Effect(
-        score=paired.mean(panels, [name], lambda m: m, seed),
-        base=paired.mean(panels, [BASE], lambda b: b, seed),
-        vs_base=vs_base,
-        vs_baseline=paired.mean(with_baseline, [name, baseline], paired.difference, seed, missing),
-        retention=paired.ratio(panels, [name, BASE], paired.as_they_are, "the base's score"),
-        damage_recovered=paired.ratio(
-            with_baseline, [name, BASE, baseline], paired.over_baseline, "the baseline's loss", missing
-        ),
-        relative_gain=paired.mean_of_ratios(with_baseline, name, baseline, seed, missing),
-        pooled_gain=replace(pooled, value=pooled.value - 1, low=pooled.low - 1, high=pooled.high - 1),
-        within_margin=vs_base.low > -margin,
-        lost=tuple(each.lost for each in changes),
-        gained=tuple(each.gained for each in changes),
-        mcnemar=tuple(each.mcnemar for each in changes),
-    )
+@dataclass(frozen=True)
+class _Method:
+    name: str
+    baseline: str
+    margin: float
+    differences: Differences
+
+    def measure_benchmark(self, panels: Sequence[Panel]) -> Line:
+        return self._add_estimates(measure_benchmark(panels, (self.name, BASE), self.differences), panels)
+
+    def measure_means(self, kinds: Mapping[str, Sequence[Panel]]) -> dict[str, Line]:
+        parts: dict[str, list[Panel]] = {}
+        for kind, panels in kinds.items():
+            parts |= select_means(kind, panels, (self.name, BASE))
+        chances = [panel.chance for panel in parts.get(MEANS["general"], ())]
+        if any(chances) and None not in chances:
+            parts[CENTRED] = [_centre(panel) for panel in parts[MEANS["general"]]]
+        return {
+            called: self._add_estimates(measure_mean(called, panels, (self.name, BASE), self.differences), panels)
+            for called, panels in parts.items()
+        }
+
+    def _add_estimates(self, line: Line, panels: Sequence[Panel]) -> Line:
+        name, baseline, seed = self.name, self.baseline, self.differences.seed
+        missing = "" if all(baseline in panel.values for panel in panels) else "the baseline has no score"
+        missing = "this is the baseline" if name == baseline else missing
+        panels, with_baseline = align_items(panels, [name, BASE]), align_items(panels, [name, BASE, baseline])
+        pooled = paired.ratio(with_baseline, [name, baseline], paired.as_they_are, "the baseline's score", missing)
+        return replace(
+            line,
+            score=paired.mean(panels, [name], lambda m: m, seed),
+            base=paired.mean(panels, [BASE], lambda b: b, seed),
+            vs_base=paired.describe_mean(line.difference, panels, [name, BASE], self.margin),
+            vs_baseline=paired.mean(with_baseline, [name, baseline], paired.difference, seed, missing),
+            retention=paired.ratio(panels, [name, BASE], paired.as_they_are, "the base's score"),
+            damage_recovered=paired.ratio(
+                with_baseline, [name, BASE, baseline], paired.over_baseline, "the baseline's loss", missing
+            ),
+            relative_gain=paired.mean_of_ratios(with_baseline, name, baseline, seed, missing),
+            pooled_gain=replace(pooled, value=pooled.value - 1, low=pooled.low - 1, high=pooled.high - 1),
+        )
 
 
-def _centred(
-    panels: Sequence[Panel], name: str, baseline: str, margin: float, differences: Differences
-) -> Effect | None:
-    if any(panel.chance is None for panel in panels) or not any(panel.chance for panel in panels):
-        return None
-    moved = [
-        replace(panel, values={arm: stats.centred(x, panel.chance or 0.0) for arm, x in panel.values.items()})
-        for panel in panels
-    ]
-    return _effect(moved, name, baseline, margin, differences)
-
-
-def _with_holm(results: dict[str, MethodResult]) -> dict[str, MethodResult]:
-    """Each general benchmark's p of `vs_base`, adjusted over all methods and general benchmarks at once."""
-    cells = [(name, benchmark) for name, result in results.items() for benchmark in result.general]
-    adjusted = stats.holm([results[name].general[benchmark].vs_base.p for name, benchmark in cells])
-    for (name, benchmark), p in zip(cells, adjusted, strict=True):
-        general = results[name].general
-        general[benchmark] = replace(general[benchmark], p_holm=p)
-    return results
+def _centre(panel: Panel) -> Panel:
+    return replace(panel, values={arm: stats.centred(x, panel.chance or 0.0) for arm, x in panel.values.items()})

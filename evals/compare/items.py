@@ -2,7 +2,7 @@
 
 `read` takes arms (one model each, with one or more runs). It returns a `Panel` per benchmark and notes on what was left
 out and why. All comparisons build on it: `refinery compare` (evals/compare/pairs.py), reports
-(evals/compare/forgetting.py) and continual stages (evals/compare/stages.py).
+(evals/compare/forgetting.py) and continual stages (evals/measures/stages.py).
 """
 
 import hashlib

@@ -1,10 +1,24 @@
-"""Result types of evals/compare/forgetting.py. Separate from it so that display code can import them without SciPy."""
+"""The record of a comparison, which the terminal, the report, the card and `compare` word. It needs no SciPy."""
 
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
+from evals.compare.comparable import grouped
 from evals.compare.outcomes import ModelVerdict
+from refinery.errors import UserError
+
+if TYPE_CHECKING:
+    from evals.stats import Changes, Mean
+
+MEANS = {"domain": "domain_mean", "general": "general_mean"}
+"""Name of the mean for each kind of benchmark; benchmarks are weighted equally. They are the verdict's means."""
+APART = {"ranked": "general_ranked", "written": "general_written"}
+"""Names of the general means over ranked (multiple-choice) and over generated benchmarks."""
+CENTRED = "general_centred"
+"""The general mean with every benchmark centred on chance (0 guessing, 1 perfect), so that two-way choices are not
+underweighted. There is none if a benchmark's chance is not known, or all are 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,64 +47,137 @@ class Estimate:
         return not math.isnan(self.value)
 
 
-@dataclass(frozen=True, slots=True)
-class Effect:
-    """One method on one benchmark, or on the unweighted mean of several. Scores and differences are fractions."""
-
-    score: Estimate
-    base: Estimate
-    vs_base: Estimate
-    """Method minus base: the gain on a domain benchmark, the loss (negative) on a general one."""
-    vs_baseline: Estimate
-    retention: Estimate
-    """Method over base."""
-    damage_recovered: Estimate
-    relative_gain: Estimate
-    pooled_gain: Estimate
-    within_margin: bool
-    """The interval of `vs_base` lies above -margin: what it lost is provably less than the margin."""
-    lost: tuple[int, ...] = ()
-    """For each run: items that the base scored higher on. Empty for means, like the next two."""
-    gained: tuple[int, ...] = ()
-    mcnemar: tuple[float, ...] = ()
-    """For each run: exact p value of lost and gained being equally likely."""
-    p_holm: float = math.nan
-    """p of `vs_base` adjusted over all methods and general benchmarks; NaN for domain benchmarks and means."""
+UNMEASURED = Estimate(math.nan, math.nan, math.nan, 0, 0)
 
 
-@dataclass(frozen=True, slots=True)
-class MethodResult:
-    """Everything about one method; a mean is None where the method lacks one of its benchmarks."""
+@dataclass(frozen=True)
+class Line:
+    """One benchmark, or the mean of several."""
 
     name: str
-    n_seeds: int
-    domain: dict[str, Effect]
-    general: dict[str, Effect]
-    domain_mean: Effect | None
-    general_mean: Effect | None
-    """Over the skills of the verdict's mean (`select_skills` in evals/compare/verdict.py)."""
-    general_centred: Effect | None = None
-    """The general mean with every benchmark centred on chance (0 guessing, 1 perfect), so that two-way choices are not
-    underweighted. None if a benchmark's chance is not known or all are 0."""
-    general_apart: Mapping[str, Effect] = field(default_factory=dict)
-    """The general mean of "ranked" choices and of "written" answers, where there are benchmarks of both kinds."""
-    verdict: ModelVerdict | None = None
-    """Against the base; None only in a result that was built by hand."""
+    kind: str
+    """domain, general, movement or other; mean for a mean."""
+    metric: str
+    first: float
+    second: float
+    difference: Mean
+    n: int
+    """Items."""
+    n_clusters: int
+    runs: int
+    """Pairs of runs."""
+    detectable: float
+    """The smallest true difference detectable with 80% power: at the family-adjusted level for a benchmark, at 5% for a
+    mean."""
+    p_holm: float = math.nan
+    """Adjusted over the family; NaN for a line that is no part of it, such as a mean."""
+    changes: tuple[Changes, ...] = ()
+    """Items lost and gained, per pair of runs; empty for means."""
+    sign_flip: float = math.nan
+    cohens_h: float = math.nan
+    """NaN for graded scores."""
+    cohens_d: float = math.nan
+    higher_is_better: bool = True
+    warnings: tuple[str, ...] = ()
+    paired: bool = True
+    """False if a side has only its mean."""
+    unit: str = "pp"
+    """pp for shares; else nats, bits, cosine, perplexity, or "" for a scale of the metric's own."""
+    beside: str = ""
+    """The benchmark of which this is a further metric."""
+    score: Estimate = UNMEASURED
+    """`second` with its interval. This and what follows need a spec's base and baseline (forgetting.py)."""
+    base: Estimate = UNMEASURED
+    vs_base: Estimate = UNMEASURED
+    """`difference` with what the report's tables show beside it."""
+    vs_baseline: Estimate = UNMEASURED
+    retention: Estimate = UNMEASURED
+    """Method over base."""
+    damage_recovered: Estimate = UNMEASURED
+    relative_gain: Estimate = UNMEASURED
+    pooled_gain: Estimate = UNMEASURED
+
+    @property
+    def is_cosine(self) -> bool:
+        return self.unit == "cosine"
+
+    @property
+    def null(self) -> bool:
+        """No difference was found: p, adjusted where it is part of a family, is above 0.05."""
+        p = self.difference.p if math.isnan(self.p_holm) else self.p_holm
+        return not p <= 0.05
+
+
+@dataclass(frozen=True)
+class Compared:
+    """The second model against the first, on each benchmark and on their means, and the verdict."""
+
+    first: str
+    second: str
+    lines: list[Line]
+    means: dict[str, Line]
+    """domain_mean and general_mean, where there are such benchmarks and all of them could be compared; general_ranked
+    and general_written, where there are general ones of both kinds; in a report also CENTRED."""
+    refused: dict[str, str] = field(default_factory=dict)
+    """Benchmark to why it is not compared."""
+    notes: list[str] = field(default_factory=list)
+    kinds: Mapping[str, str] = field(default_factory=dict)
+    outcomes: ModelVerdict | None = None
+    n_seeds: int = 1
+    """Training runs of the second model."""
+
+    @property
+    def name(self) -> str:
+        return self.second
+
+    @property
+    def domain(self) -> dict[str, Line]:
+        return {line.name: line for line in self.lines if line.kind == "domain"}
+
+    @property
+    def general(self) -> dict[str, Line]:
+        return {line.name: line for line in self.lines if line.kind == "general"}
+
+    @property
+    def domain_mean(self) -> Line | None:
+        return self.means.get(MEANS["domain"])
+
+    @property
+    def general_mean(self) -> Line | None:
+        return self.means.get(MEANS["general"])
+
+    @property
+    def general_apart(self) -> dict[str, Line]:
+        return {how: self.means[name] for how, name in APART.items() if name in self.means}
+
+    def find(self, what: str) -> Line:
+        """Return a line by name. Raises UserError if it was refused or does not exist."""
+        for line in [*self.lines, *self.means.values()]:
+            if line.name == what:
+                return line
+        kind = "general" if what in APART.values() else next((k for k, name in MEANS.items() if name == what), None)
+        reasons = {n: why for n, why in self.refused.items() if n == what or (kind and self.kinds.get(n) == kind)}
+        if reasons:
+            raise UserError(f"{what} of {self.first} and {self.second}: " + "; ".join(grouped(reasons.items())))
+        known = ", ".join([line.name for line in self.lines] + list(self.means))
+        raise UserError(f"{what}: nothing of that name is compared; there are: {known or 'none'}")
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
+    """Each method of a spec, compared with the base."""
+
     baseline: str
     margin: float
-    methods: dict[str, MethodResult]
+    methods: dict[str, Compared]
     notes: list[str] = field(default_factory=list)
     """What was left out, and why."""
 
     @property
-    def ordered(self) -> list[MethodResult]:
+    def ordered(self) -> list[Compared]:
         """The baseline first."""
         return sorted(self.methods.values(), key=lambda method: method.name != self.baseline)
 
     @property
     def verdicts(self) -> dict[str, ModelVerdict]:
-        return {method.name: method.verdict for method in self.ordered if method.verdict}
+        return {method.name: method.outcomes for method in self.ordered if method.outcomes}

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from evals.compare import pairs
 from evals.compare.items import Arm, Run
+from evals.compare.results import Compared
 from evals.harness import judging
 from evals.harness import score as harness
 from evals.harness.models import Subject, Weights
@@ -38,7 +39,7 @@ def compare_benchmarks(
     run_id: str,
     progress: Callable[[str, int, int], None],
     warn: Callable[[str], None],
-) -> tuple[pairs.Compared | None, list[str]]:
+) -> tuple[Compared | None, list[str]]:
     """Return served minus local (None without a generative benchmark), and the log-likelihood benchmarks, which are
     left out. Local scores are reused. The server's never are: a corrected model is served under the same name."""
     settings, judge = spec.evaluate, judging.of(spec, store)

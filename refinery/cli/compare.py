@@ -9,7 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from evals.compare.comparable import UNKNOWN
-from evals.compare.pairs import Line
+from evals.compare.results import UNMEASURED, Line
 from evals.foreign.store import Imported, read, write
 from evals.stats import odds_ratio
 from refinery.cli.options import (
@@ -97,7 +97,7 @@ def _plain(found: Compared) -> dict[str, Any]:
     """For JSON: shares as fractions, unknown values as null."""
 
     def line(each: Line) -> dict[str, Any]:
-        own = asdict(each)
+        own = {key: value for key, value in asdict(each).items() if getattr(each, key) is not UNMEASURED}
         spread = own["difference"].pop("spread")
         own["difference"]["variance_of_seeds"] = spread and spread["seeds"]
         own["changes"] = [{**asdict(c), "mcnemar": c.mcnemar} for c in each.changes]

@@ -7,7 +7,7 @@ from functools import cache
 import typer
 from rich.console import Console
 
-from evals.compare.pairs import Line
+from evals.compare.results import Line
 from evals.harness.models import Weights
 from evals.serving.benchmarks import LOCAL, SERVED, compare_benchmarks, match_entry
 from evals.serving.diagnosis import Check, diagnose

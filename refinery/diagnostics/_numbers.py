@@ -18,7 +18,6 @@ BINS = 20
 PERMUTATIONS = 1000
 
 
-
 def row(family: str, name: str, value: float | None, n: int, interval: Interval = (None, None), **detail: Any) -> Row:
     """Build one measure's store row. A value of None means undefined for these rows; `detail["note"]` says why."""
     low, high = interval
@@ -75,7 +74,7 @@ def wilson(count: float, n: int) -> Interval:
     if not n:
         return None, None
     low, high = proportion_confint(count, n, method="wilson")
-    return float(low), float(high)
+    return min(float(low), count / n), max(float(high), count / n)  # rounding leaves 1 outside
 
 
 def share_row(family: str, name: str, flags: np.ndarray, **detail: Any) -> Row:

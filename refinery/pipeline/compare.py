@@ -8,8 +8,8 @@ from typing import Any
 
 from evals.compare.comparable import grouped
 from evals.compare.items import BASE, Arm, arm, seed_of
+from evals.compare.lines import adjust
 from evals.compare.outcomes import ModelVerdict
-from evals.compare.pairs import adjust
 from evals.compare.pairs import compare as compare_arms
 from refinery.errors import UserError, did_you_mean
 from refinery.graph.stored_run import stored_spec

@@ -4,9 +4,9 @@ import math
 from collections.abc import Sequence
 from dataclasses import replace
 
-from evals.compare import pairs
+from evals.compare import results
 from evals.compare.comparable import grouped
-from evals.compare.pairs import Line
+from evals.compare.results import Line
 from evals.stats import odds_ratio
 from reports import numbers
 from reports.blocks import Block, Bullets, Cells, Heading, Paragraph, Table
@@ -34,7 +34,7 @@ flips p: sign-flip permutation test. h: Cohen's h; 0.2 is small.
 These two p-values are not adjusted and ignore the variance between seeds."""
 
 
-class Compared(pairs.Compared):
+class Compared(results.Compared):
     """Paired differences of two arms. Displays as tables in a notebook and when printed."""
 
     def __str__(self) -> str:

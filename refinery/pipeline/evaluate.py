@@ -10,7 +10,6 @@ from evals.benchmarks.own import select_step_rows
 from evals.compare.differences import Differences
 from evals.compare.items import BASE, arm, read
 from evals.compare.next_items import LATER_STAGES, find_budget
-from evals.compare.stages import matrices
 from evals.harness import judging
 from evals.harness import models as subjects
 from evals.harness import score as harness
@@ -18,6 +17,7 @@ from evals.harness.models import Shelf, Subject, Weights
 from evals.harness.parts import FIRST_ITEMS, MEAN_ITEMS, STAGED
 from evals.harness.prefixes import discard_answers_ahead
 from evals.measures.movement import Movement
+from evals.measures.stages import matrices
 from evals.skills import SKILLS, without_untestable
 from refinery.errors import UserError, one_line
 from refinery.models import identity

@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from evals.compare.gates import Gate, State, parse
-from evals.compare.pairs import APART, MEANS, Compared, Line
+from evals.compare.results import APART, MEANS, Compared, Line
 from evals.measures.movement import PREFIX
 from refinery.errors import UserError, did_you_mean
 from refinery.pipeline.compare import BASE, Asked, Place, compared

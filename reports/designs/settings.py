@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from evals.compare.items import Panel
-from evals.compare.results import MethodResult
+from evals.compare.results import Compared
 from refinery.records import SOURCE
 from reports import numbers
 from reports.data import ReportData, behind, called, leaves, origin
@@ -29,7 +29,7 @@ class Cell:
     settings: Mapping[str, Any]
     """Maps setting to value: method, data and every training parameter; with several specs also model, source and the
     parameters of the steps that produce the data. Nested parameters use dotted paths."""
-    result: MethodResult | None
+    result: Compared | None
     panels: Sequence[Panel]
 
     def value(self, key: str) -> Any:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, fields
 from typing import Any
 
-from evals.compare.results import Comparison, Effect, Estimate
+from evals.compare.results import CENTRED, Comparison, Estimate, Line
 from reports.blocks import Block, Details, Explorer, Figure, Heading, Table, Text, clean, numbered, plain, slug
 from reports.data import ReportData
 
@@ -157,7 +157,7 @@ def numbers(data: ReportData) -> Iterator[dict[str, Any]]:
                 yield {key: row[key] for key in NUMBERS}
 
 
-def _effects(comparison: Comparison) -> Iterator[tuple[str, str, str, Effect]]:
+def _effects(comparison: Comparison) -> Iterator[tuple[str, str, str, Line]]:
     """Yield (method, kind, benchmark, effect). Means use the benchmark names "mean", "centred mean" (benchmarks centred
     on chance) and, if both kinds exist, "mean of ranked" and "mean of written"."""
     for name, method in comparison.methods.items():
@@ -167,7 +167,7 @@ def _effects(comparison: Comparison) -> Iterator[tuple[str, str, str, Effect]]:
         ):
             named = {**own, "mean": mean}
             if kind == "general":
-                named |= {"centred mean": method.general_centred}
+                named |= {"centred mean": method.means.get(CENTRED)}
                 named |= {f"mean of {how}": effect for how, effect in method.general_apart.items()}
             yield from ((name, kind, benchmark, effect) for benchmark, effect in named.items() if effect)
 

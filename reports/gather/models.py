@@ -20,7 +20,7 @@ from trainers.distill.teacher_check import LEFT_OUT
 from trainers.named_paths import CHOSEN, read_delivered
 
 if TYPE_CHECKING:
-    from evals.compare.stages import Matrix
+    from evals.measures.stages import Matrix
 
 
 def checkpoints(store: Store, spec: Spec, notes: list[str]) -> tuple[Row | None, dict[str, list[Row]]]:
@@ -173,7 +173,7 @@ def stages(store: Store, spec: Spec, base: Row | None) -> list[Staged]:
     """Return each method's staged results, paired by item, if the base and at least one stage were scored."""
     if base is None or spec.train is None or not spec.train.stages:
         return []
-    from evals.compare.stages import matrices
+    from evals.measures.stages import matrices
 
     found = matrices(spec, store, base["fingerprint"])
     return [_staged(spec, each) for each in found if any(value is not None for row in each.values[1:] for value in row)]

@@ -11,7 +11,7 @@ from statistics import fmean
 from typing import NamedTuple
 
 from evals.compare.items import BASE, Panel, Panels
-from evals.compare.results import Comparison, Effect, MethodResult
+from evals.compare.results import Compared, Comparison, Line
 from refinery.errors import UserError, did_you_mean
 from reports import numbers
 from reports.blocks import Block, Cells, Heading, Mono, Paragraph, Table, Text
@@ -188,7 +188,7 @@ def _ours(published: Published, run: Run, row: str) -> dict[str, str]:
     return found | run.more.get(row, {})
 
 
-def _effect(method: MethodResult, column: str, published: Published) -> Effect | None:
+def _effect(method: Compared, column: str, published: Published) -> Line | None:
     """What a column shows of a method's result."""
     if column == OWN:
         return method.general_mean

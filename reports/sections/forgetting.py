@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from evals.compare.results import Effect, MethodResult
+from evals.compare.results import CENTRED, Compared, Line
 from reports import numbers
 from reports.blocks import Block, Cells, Details, Heading, Mono, Span, Strong, Table, Text
 from reports.data import ReportData
@@ -22,16 +22,16 @@ def render(data: ReportData) -> list[Block]:
 # ---- changes
 
 
-def _by_benchmark(methods: Sequence[MethodResult], kind: str) -> dict[str, dict[str, Effect]]:
+def _by_benchmark(methods: Sequence[Compared], kind: str) -> dict[str, dict[str, Line]]:
     """Benchmark to method to effect."""
-    found: dict[str, dict[str, Effect]] = {}
+    found: dict[str, dict[str, Line]] = {}
     for method in methods:
         for benchmark, effect in getattr(method, kind).items():
             found.setdefault(benchmark, {})[method.name] = effect
     return found
 
 
-def _changes(methods: Sequence[MethodResult]) -> Table:
+def _changes(methods: Sequence[Compared]) -> Table:
     rows: list[Cells] = []
     for kind in ("domain", "general"):
         found = _by_benchmark(methods, kind)
@@ -51,11 +51,11 @@ def _changes(methods: Sequence[MethodResult]) -> Table:
     return Table.of(rows, note=note, name="forgetting-per-benchmark-change-against-the-base-per-benchmark")
 
 
-def _list_outcomes(methods: Sequence[MethodResult], skill: str) -> dict[str, str]:
-    return {m.name: result.outcome for m in methods if m.verdict and (result := m.verdict.find_skill(skill))}
+def _list_outcomes(methods: Sequence[Compared], skill: str) -> dict[str, str]:
+    return {m.name: result.outcome for m in methods if m.outcomes and (result := m.outcomes.find_skill(skill))}
 
 
-def _block(title: Span, effects: dict[str, Effect], outcomes: dict[str, str]) -> list[Cells]:
+def _block(title: Span, effects: dict[str, Line], outcomes: dict[str, str]) -> list[Cells]:
     """Each method on one benchmark, below the base on the same items."""
     rows: list[Cells] = []
     n_items = 0
@@ -69,7 +69,7 @@ def _block(title: Span, effects: dict[str, Effect], outcomes: dict[str, str]) ->
     return rows
 
 
-def _change(name: Text, effect: Effect, outcome: str) -> Cells:
+def _change(name: Text, effect: Line, outcome: str) -> Cells:
     change = effect.vs_base
     return {
         "Benchmark and model": name,
@@ -82,15 +82,15 @@ def _change(name: Text, effect: Effect, outcome: str) -> Cells:
     }
 
 
-def _lost_gained(effect: Effect) -> str:
+def _lost_gained(effect: Line) -> str:
     """Format the counts of lost and gained items for each training run."""
-    return "; ".join(f"{lost} / {gained}" for lost, gained in zip(effect.lost, effect.gained, strict=True))
+    return "; ".join(f"{each.lost} / {each.gained}" for each in effect.changes)
 
 
 # ---- uncertainty
 
 
-def _certainty(methods: Sequence[MethodResult], margin: float) -> list[Block]:
+def _certainty(methods: Sequence[Compared], margin: float) -> list[Block]:
     """How wide the intervals are, so that "no loss shown" is not read as "no loss"."""
     loss = f"p of losing {numbers.margin_points(margin)} points"
     rows: list[Cells] = []
@@ -116,23 +116,23 @@ def _certainty(methods: Sequence[MethodResult], margin: float) -> list[Block]:
     return [Table.of(rows, note=note), *_centred(methods), exact]
 
 
-def _centred(methods: Sequence[MethodResult]) -> list[Block]:
+def _centred(methods: Sequence[Compared]) -> list[Block]:
     """Report the general change rescaled from chance to perfect, if any benchmark can be guessed."""
     rows: list[Cells] = [
-        {"Method": Mono(method.name), "Change, points": numbers.points_interval(method.general_centred.vs_base)}
+        {"Method": Mono(method.name), "Change, points": numbers.points_interval(method.means[CENTRED].vs_base)}
         for method in methods
-        if method.general_centred
+        if CENTRED in method.means
     ]
     caption = "General change with every benchmark centred on chance (0 guessing, 100 perfect)"
     return [Table.of(rows, caption, name="centred")] if rows else []
 
 
-def _mcnemar(methods: Sequence[MethodResult]) -> Table:
+def _mcnemar(methods: Sequence[Compared]) -> Table:
     rows: list[Cells] = [
         {
             "Benchmark and method": [Mono(benchmark), " ", Mono(method.name)],
             "Lost / gained items": _lost_gained(effect),
-            "p": "; ".join(map(numbers.p_value, effect.mcnemar)),
+            "p": "; ".join(numbers.p_value(each.mcnemar) for each in effect.changes),
         }
         for method in methods
         for benchmark, effect in {**method.domain, **method.general}.items()

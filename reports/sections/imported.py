@@ -16,7 +16,7 @@ from reports.blocks import Block, Bullets, Cells, Heading, Mono, Paragraph, Tabl
 from reports.data import ReportData, benchmarks, is_primary
 
 if TYPE_CHECKING:
-    from evals.compare.pairs import Compared, Line
+    from evals.compare.results import Compared, Line
 
 LEAD = (
     "These scores were made by another tool and imported. A difference to the base is shown only where both were "

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from evals.compare.items import BASE
-from evals.compare.results import Effect, Estimate, MethodResult
+from evals.compare.results import Compared, Estimate, Line
 from refinery.graph.row_totals import fate
 from refinery.spec.spec import list_needed
 from reports import numbers
@@ -65,7 +65,7 @@ def _tabulate(data: ReportData) -> Table:
     assert data.comparison is not None
     baseline, methods = data.comparison.baseline, data.comparison.ordered
 
-    def describe(title: str, effect: Effect | None, *, is_base: bool = False) -> Cells:
+    def describe(title: str, effect: Line | None, *, is_base: bool = False) -> Cells:
         score = None if effect is None else effect.base if is_base else effect.score
         change = effect.vs_baseline if effect and not is_base and effect.vs_baseline.estimable else None
         return {title: _format_score(score), f"{title} − {baseline}": numbers.brief_change(change) if change else ""}
@@ -84,7 +84,7 @@ def _tabulate(data: ReportData) -> Table:
     return Table.of(rows, note=note + _describe_rates(data) + _describe_rewriting(data), name="methods")
 
 
-def _describe_scores(method: MethodResult) -> str:
+def _describe_scores(method: Compared) -> str:
     """The command chose the task's test from the rows, so its reader may expect another."""
     said = []
     if task := method.domain_mean:

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from evals.compare.items import BASE, align_items
-from evals.compare.results import Comparison, Effect
+from evals.compare.results import Comparison, Line
 from reports import numbers
 from reports.blocks import Block, Cells, Figure, Heading, Mono, Paragraph, Span, Table, listed
 from reports.charts import models as plots
@@ -18,8 +18,8 @@ class Measured(NamedTuple):
     """A method that has both means."""
 
     name: str
-    domain: Effect
-    general: Effect
+    domain: Line
+    general: Line
 
 
 def render(data: ReportData) -> list[Block]:

@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from evals.compare.results import Comparison, Effect, Estimate, MethodResult
+from evals.compare import results
+from evals.compare.results import Compared, Comparison, Estimate
 from reports import numbers
 from reports.blocks import Block, Bullets, Cells, Figure, Heading, Mono, Paragraph, Table, Text, listed
 from reports.charts.diagnostics import Dot, Line, dots
@@ -64,7 +65,7 @@ def _dots(found: Sequence[Estimate]) -> list[Dot]:
     ]
 
 
-def _share(effect: Effect | None) -> str:
+def _share(effect: results.Line | None) -> str:
     return numbers.ratio_interval(effect.damage_recovered if effect else None)
 
 
@@ -78,7 +79,7 @@ _FOUR = (
 )
 
 
-def _ratios(methods: Sequence[MethodResult], baseline: str) -> list[Block]:
+def _ratios(methods: Sequence[Compared], baseline: str) -> list[Block]:
     """A table for each mean, and every reason why a ratio is not estimable."""
     named = {
         "Retention": "retention",
@@ -92,7 +93,7 @@ def _ratios(methods: Sequence[MethodResult], baseline: str) -> list[Block]:
     for kind in ("general", "domain"):
         rows: list[Cells] = []
         for method in methods:
-            effect: Effect | None = getattr(method, f"{kind}_mean")
+            effect: results.Line | None = getattr(method, f"{kind}_mean")
             if effect is None:
                 continue
             rows.append({"Method": Mono(method.name)})

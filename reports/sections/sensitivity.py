@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from evals.compare.results import Effect, Estimate
+from evals.compare.results import Estimate, Line
 from reports import numbers
 from reports.blocks import Block, Column, Figure, Heading, Mono, Paragraph, Table, Text
 from reports.charts import designs as plots
@@ -79,7 +79,7 @@ def retitle(title: str, score: Estimate | None) -> str:
     return title.replace("accuracy", "similarity") if numbers.is_cosine(score) else title
 
 
-def _effect(cell: Cell, kind: str) -> Effect | None:
+def _effect(cell: Cell, kind: str) -> Line | None:
     return getattr(cell.result, f"{kind}_mean") if cell.result else None
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from evals.compare.items import BASE
-from evals.compare.results import Comparison, Estimate, MethodResult
+from evals.compare.results import Compared, Comparison, Estimate
 from reports import numbers
 from reports.blocks import Block, Bullets, Cells, Heading, Mono, Paragraph, Table, Text
 from reports.data import ReportData
@@ -98,9 +98,9 @@ def tabulate_means(comparison: Comparison) -> Table:
     return Table.of(rows, note=note)
 
 
-def _title_mean(methods: Sequence[MethodResult], kind: str) -> str:
+def _title_mean(methods: Sequence[Compared], kind: str) -> str:
     """Name the mean over the domain or the general benchmarks: "Domain accuracy", "General mean of 3"."""
-    verdicts = [method.verdict for method in methods if method.verdict]
+    verdicts = [method.outcomes for method in methods if method.outcomes]
     if kind == "domain":
         averaged = {name for each in verdicts if each.task for name in each.task.benchmarks}
     else:

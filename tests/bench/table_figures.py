@@ -10,7 +10,7 @@ import numpy as np
 from evals import stats
 from evals.compare import estimates
 from evals.compare.items import BASE, Panel
-from evals.compare.stages import sequence
+from evals.measures.stages import sequence
 from tests.bench.table_lines import Line
 
 Of = str | tuple[str, ...]

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from evals import stats
-from evals.compare.pairs import Line
+from evals.compare.results import Line
 from evals.foreign.store import Imported
 from refinery.cli.compare import following
 from refinery.pipeline.comparison_table import Compared

@@ -10,7 +10,8 @@ from scipy.stats import norm
 from evals import stats
 from evals.compare.gates import parse
 from evals.compare.items import Arm, Run
-from evals.compare.pairs import adjust, compare
+from evals.compare.lines import adjust
+from evals.compare.pairs import compare
 from refinery.errors import UserError
 from refinery.records import Sample, Score
 from refinery.store.store import Store

@@ -12,6 +12,7 @@ from evals import stats
 from evals.compare import estimates as paired
 from evals.compare.forgetting import Comparison, compare_panels, pool
 from evals.compare.items import BASE, Arm, Panel, Panels, Run, clusters, read
+from evals.compare.results import CENTRED
 from refinery.records import Sample, Score
 from refinery.store.store import Store
 
@@ -76,7 +77,7 @@ def test_four_named_improvements() -> None:
     assert effect.damage_recovered.value == pytest.approx(0.5)
     assert effect.relative_gain.value == effect.pooled_gain.value == pytest.approx(0.5)
     assert effect.retention.value == pytest.approx(0.75)
-    assert (effect.lost, effect.gained) == ((40, 40, 40), (0, 0, 0))
+    assert [(each.lost, each.gained) for each in effect.changes] == [(40, 0)] * 3
     assert effect.damage_recovered.low < 0.5 < effect.damage_recovered.high
     assert (effect.score.n_items, effect.score.n_seeds) == (200, 3)
 
@@ -95,7 +96,7 @@ def test_relative_gain_is_a_mean_of_ratios_and_pooled_gain_a_ratio_of_sums() -> 
     assert mean.pooled_gain.value == pytest.approx(0.6 / 0.5 - 1)
     assert mean.damage_recovered.value == pytest.approx(0.2 / 0.8)
     assert mean.relative_gain.low < 0.5 < mean.relative_gain.high
-    assert mean.lost == ()
+    assert mean.changes == ()
 
 
 def test_damage_that_may_be_none_is_not_estimable() -> None:
@@ -134,14 +135,14 @@ def test_holm_counts_every_method_and_general_benchmark() -> None:
     assert math.isnan(methods["sft"].domain["clinic"].p_holm)
 
 
-def test_within_margin_is_a_claim_about_the_lower_end() -> None:
+def test_no_loss_of_the_margin_is_a_claim_about_the_lower_end() -> None:
     """No difference found is no proof of none: equal scores on other items, and a margin that 200 items cannot see."""
     rng = np.random.default_rng(0)
     values = {"base": right(0.8), "sft": np.array([rng.permutation(right(0.8)[0]) for _ in range(3)])}
     loaded = Panels([panel("facts", **values)], [])
     for margin, proven in ((0.02, False), (0.2, True)):
         effect = compare_panels(loaded, baseline="sft", margin=margin).methods["sft"].general["facts"]
-        assert effect.vs_base.value == pytest.approx(0.0, abs=1e-9) and effect.within_margin == proven
+        assert effect.vs_base.value == pytest.approx(0.0, abs=1e-9) and (effect.vs_base.low > -margin) == proven
         assert (effect.vs_base.p_worse < 0.025) == proven
 
 
@@ -232,11 +233,10 @@ def test_the_centred_mean_gives_a_two_way_choice_its_weight() -> None:
         object.__setattr__(each, "chance", chance)
     method = compare_panels(Panels(found, []), baseline="sft").methods["sft"]
     assert method.general_mean is not None and method.general_mean.vs_base.value == pytest.approx(-0.3)
-    assert method.general_centred is not None
-    assert method.general_centred.vs_base.value == pytest.approx(-(0.6 + 0.3) / 2)
-    assert method.general_centred.base.value == pytest.approx(1.0)
+    assert method.means[CENTRED].vs_base.value == pytest.approx(-(0.6 + 0.3) / 2)
+    assert method.means[CENTRED].base.value == pytest.approx(1.0)
     object.__setattr__(found[0], "chance", None)
-    assert compare_panels(Panels(found, []), baseline="sft").methods["sft"].general_centred is None
+    assert CENTRED not in compare_panels(Panels(found, []), baseline="sft").methods["sft"].means
 
 
 def test_items_that_share_a_document_widen_the_interval() -> None:
@@ -280,7 +280,7 @@ def test_a_score_is_of_all_seeds_and_a_difference_of_those_that_both_have() -> N
     sft, mine = (found.methods[name].general["facts"] for name in ("sft", "mine"))
     assert sft.score.value == pytest.approx(values["sft"].mean()) and sft.score.n_seeds == 3
     assert mine.vs_base.value == pytest.approx(values["mine"].mean() - values["base"].mean())
-    assert mine.vs_base.n_seeds == 2 and len(mine.lost) == 2
+    assert mine.vs_base.n_seeds == 2 and len(mine.changes) == 2
     assert mine.vs_baseline.value == pytest.approx(values["mine"][0].mean() - values["sft"][2].mean())
     assert mine.vs_baseline.n_seeds == 1 and mine.vs_baseline.note == "one seed: the interval covers items only"
     assert found.notes == ["mine and sft are compared on the one seed that both have"]
@@ -358,7 +358,7 @@ def test_two_documents_give_no_interval_and_say_so() -> None:
     found = compare_panels(Panels([panel("own", items=items, **values), panel("facts", **values)], []), baseline="sft")
     own, facts = (found.methods["mine"].general[name] for name in ("own", "facts"))
     assert own.vs_base.value == pytest.approx(-0.1) and (own.vs_base.low, own.vs_base.high) == (-math.inf, math.inf)
-    assert (own.vs_base.p, own.vs_base.p_worse, own.within_margin) == (1.0, 0.5, False)
+    assert (own.vs_base.p, own.vs_base.p_worse, own.vs_base.low > -0.05) == (1.0, 0.5, False)
     why = "200 items in 2 groups are too few clusters"
     assert own.vs_base.note == why and own.damage_recovered.note == f"not estimable: {why}"
     assert facts.vs_base.high < 0 and facts.damage_recovered.estimable

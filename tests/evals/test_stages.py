@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from evals.compare.stages import Matrix, matrices
+from evals.measures.stages import Matrix, matrices
 from refinery.data.settings import SourceSpec
 from refinery.records import Sample, Score
 from refinery.spec.spec import Spec

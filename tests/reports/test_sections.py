@@ -61,7 +61,9 @@ def test_a_null_has_what_would_have_been_found_and_the_mean_is_shown_centred(dat
     assert raft.p > 0.05 and shown == {"sft_raw": "", "sft_close": "", "raft": f"{100 * raft.detectable:.1f}"}
     for name, row in cells(certain).items():
         effect = data.comparison.methods[name].general_mean
-        assert row[2] == p_value(effect.vs_base.p_worse) and (effect.vs_base.p_worse < 0.025) == effect.within_margin
+        assert row[2] == p_value(effect.vs_base.p_worse) and (effect.vs_base.p_worse < 0.025) == (
+            effect.vs_base.low > -0.05
+        )
     panels = [replace(panel, chance=0.25) for panel in data.panels]
     comparison = compare_panels(Panels(panels, []), baseline="sft_raw")
     own = replace(data, comparison=comparison)

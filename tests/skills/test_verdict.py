@@ -246,9 +246,9 @@ def test_a_repair_is_judged_against_the_tuned_model(targets, tuned, model, outco
 def test_named_domain_benchmarks_have_their_own_rows_and_words(benchmarks, rows, words):
     panels = [panel(name, *map(first, both), "domain") for name, both in benchmarks.items()]
     method = compare_panels(Panels(panels, []), baseline="model").methods["model"]
-    assert [f"{row[0]}: {row[-1]}" for row in tabulate_verdict(method.verdict).rows] == rows
-    assert words in sentences.describe_task(method.verdict)
-    assert method.domain_mean.score.value == pytest.approx(method.verdict.task.after)
+    assert [f"{row[0]}: {row[-1]}" for row in tabulate_verdict(method.outcomes).rows] == rows
+    assert words in sentences.describe_task(method.outcomes)
+    assert method.domain_mean.score.value == pytest.approx(method.outcomes.task.after)
 
 
 def test_a_cosine_is_not_averaged_with_an_accuracy():

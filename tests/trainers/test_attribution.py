@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 import torch
 
-from evals.compare.pairs import Line
+from evals.compare.results import Line
 from evals.stats import t_mean
 from refinery.errors import UserError
 from refinery.lab import skills

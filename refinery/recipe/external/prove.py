@@ -9,7 +9,7 @@ from typing import Any
 import yaml
 
 from evals.compare.items import BASE
-from evals.compare.pairs import MEANS, Line
+from evals.compare.results import MEANS, Line
 from refinery.errors import UserError
 from refinery.files.outputs import write_output
 from refinery.models import weights
