@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any
 
 from refinery.data.turns import every_turn
 from refinery.errors import UserError
@@ -17,6 +17,7 @@ from refinery.models.files.reference import ModelRef
 from refinery.models.settings import ModelSpec
 from refinery.models.tokens import context_of
 from refinery.params import marked
+from refinery.plan.outlines import Role
 from refinery.records import Example, digest
 from refinery.spec import catalog
 from refinery.spec.plugins import describe_code
@@ -27,9 +28,6 @@ from trainers.params import WATCHING, TrainParams
 if TYPE_CHECKING:
     from refinery.store.store import Store
 
-Role = Literal["final", "tuning", "stage", "part", "rewriter"]
-"""stage: another training run continues from these weights. part: other weights are derived from them, as wise_ft is
-from sft. rewriter: they write data for another model."""
 
 Progress = Callable[[int, int, float], None]
 """Called after each optimiser step with (step, total steps, loss)."""

@@ -383,10 +383,10 @@ def doctor(spec: SpecPath, set_: Overrides = [], json: Json = False) -> None:  #
         findings = list(checkup(loaded, spec))
         is_blocked = any(each.level == "fail" and each.what in ("libraries", "device", "store") for each in findings)
         if (loaded.train or loaded.rewriters or loaded.evaluate) and not is_blocked:
-            from refinery.pipeline.later_stages import check_later_stages
+            from refinery.pipeline.later_stages import check_later_stages, list_work
 
             with looked_at(loaded.store_path) as store:
-                findings += check_later_stages(loaded, store)
+                findings += check_later_stages(loaded, list_work(loaded, store), store)
     counts = Counter(finding.level for finding in findings)
     if json:
         print_json({"ok": not counts["fail"], "findings": findings})

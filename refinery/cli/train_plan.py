@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any
@@ -13,13 +14,14 @@ from refinery.models.files.reference import ModelRef
 from refinery.models.local.devices import Machine, format_bytes, using_device
 from refinery.pipeline.context import NotRefined, RunContext
 from refinery.pipeline.progress import Progress, tokens
-from refinery.pipeline.training.jobs import Cell, Cells, Jobs
+from refinery.pipeline.training.jobs import Cell, Jobs
+from refinery.plan.outlines import CellOutline, list_cells
 from refinery.spec import catalog
-from refinery.spec.spec import Point, Spec
+from refinery.spec.spec import Spec
 from refinery.store.store import Store, looked_at
 from trainers.distill import teacher_check as gate
 from trainers.job import TrainJob, course, directory, fingerprint, parent
-from trainers.memory.check import Pending, Samples, sharing_processes, training_machine, variants
+from trainers.memory.check import Samples, sharing_processes, training_machine
 from trainers.memory.fitting import Workload, advise, choose_settings, fits, usable_memory
 
 STATES = {"stands": "complete"}
@@ -128,8 +130,7 @@ def plan_jobs(spec: Spec, store: Store, machine: Machine | None = None) -> tuple
     looking = RunContext(store, "", Progress(), is_planning=True)
     for point in spec.points:
         try:
-            cells = list(all_cells(Cells(point.spec, looking))) if point.spec.train else []
-            jobs += _plan_rewriters(point, looking, machine)
+            cells = _build_cells(Jobs(point.spec, looking))
         except UserError as error:
             if not point.keys:
                 raise
@@ -137,41 +138,44 @@ def plan_jobs(spec: Spec, store: Store, machine: Machine | None = None) -> tuple
             continue
         samples = Samples(point.spec)
         for cell in cells:
-            label = " ".join(filter(None, [point.label, cell.label if isinstance(cell, Cell) else cell.cell]))
-            if isinstance(cell, Planned):
-                jobs.append(
-                    replace(cell, cell=label, **_before_refinement(samples, variants(point.spec, cell.name), machine))
-                )
+            label = " ".join(filter(None, [point.label, cell.label]))
+            devices = replace(machine, count=1) if machine and cell.role == "rewriter" else machine
+            if not isinstance(cell, Cell):
+                jobs.append(replace(_await_rows(samples, cell, devices), cell=label))
                 continue
             for job in cell.jobs:
                 if (name := fingerprint(job)) not in known:
-                    known[name] = plan_job(cell, job, store, machine)
+                    known[name] = plan_job(cell, job, store, devices)
                 jobs.append(replace(known[name], cell=label, name=job.name, role=job.role))
                 for one in _gated(point.spec, label, job, store):
                     gates.setdefault((job.name, one.fingerprint), one)
     return jobs, list(gates.values())
 
 
-def _plan_rewriters(point: Point, looking: RunContext, machine: Machine | None) -> Iterator[Planned]:
-    """Each is trained once, on one device."""
-    spec, machine = point.spec, machine and replace(machine, count=1)
-    for name, method in spec.rewriters.items():
-        label = " ".join(filter(None, [point.label, f"{name} (rewriter)"]))
-        try:
-            job = Jobs(spec, looking).job(name, method, method.data, spec.seed, "rewriter")
-            yield replace(plan_job(Cell(name, spec.seed, {}, [job]), job, looking.store, machine), cell=label)
-        except NotRefined:
-            size = _before_refinement(Samples(spec), [Pending(name, method, method.params, True)], machine)
-            yield replace(_await_rows(spec, name, method.method, "rewriter"), cell=label, **size)
+def _build_cells(jobs: Jobs) -> list[CellOutline]:
+    """A cell that waits for a step stays an outline."""
+    cells = list_cells(jobs.spec)
+    for index, cell in enumerate(cells):
+        with suppress(NotRefined):
+            cells[index] = jobs.build(cell)
+    return cells
 
 
-def _await_rows(spec: Spec, name: str, method: str, role: str) -> Planned:
-    why = f"rows not known yet: `{spec.command('run', '--stage', 'refine')}` makes them"
-    return Planned(name, name, method, role, "new", why, None, None, None, None, "")
+def _await_rows(samples: Samples, cell: CellOutline, machine: Machine | None) -> Planned:
+    """Its memory is that of its source's rows; with stages, the largest."""
+    why = f"rows not known yet: `{samples.spec.command('run', '--stage', 'refine')}` makes them"
+    method = cell.stages[-1].method.method
+    planned = Planned(cell.label, cell.method, method, cell.role, "new", why, None, None, None, None, "")
+    try:
+        sizes = [_memory(each, machine) for each in samples.list_workloads(cell.stages)]
+    except UserError:  # the model is not here; the rows' own note is what matters first
+        return planned
+    return replace(planned, **max(sizes, key=lambda size: size["memory"], default={}))
 
 
 def _gated(spec: Spec, label: str, job: TrainJob, store: Store) -> Iterator[Gated]:
-    assert spec.train is not None
+    if spec.train is None or job.role == "rewriter":
+        return
     settings = spec.train.gate
     if settings is None or not gate.applies(job.method, job.params):
         return
@@ -188,18 +192,6 @@ def _gated(spec: Spec, label: str, job: TrainJob, store: Store) -> Iterator[Gate
 def _fits(job: Planned) -> bool:
     """A job of no steps needs no memory."""
     return (bool(job.memory) or job.steps == 0) and not job.advice
-
-
-def all_cells(cells: Cells) -> Iterator[Cell | Planned]:
-    """Yield the tuning grid's cells if there is a grid (the final ones are unknown until it has run), else the final
-    cells. A cell that waits for a step yields only a placeholder."""
-    for name, method in cells.plan.methods.items():
-        for seed in [None] if cells.plan.tune else cells.plan.seeds:
-            try:
-                yield from list(cells.tuning(name)) if seed is None else [cells.cell(name, seed, {})]
-            except NotRefined:
-                label, role = (name, "tuning") if seed is None else (f"{name} seed {seed}", "final")
-                yield replace(_await_rows(cells.spec, name, method.method, role), cell=label)
 
 
 def plan_job(cell: Cell, job: TrainJob, store: Store, machine: Machine | None = None) -> Planned:
@@ -231,15 +223,6 @@ def measure_job(job: TrainJob, machine: Machine | None = None) -> dict[str, Any]
     steps = job.params.last_step(planned.steps)
     size = {"rows": len(planned.prepared.rows), "steps": steps, "tokens": sum(planned.tokens()[:steps])}
     return {**size, "told": planned.told, **_memory(Workload(job, planned, model), machine)}
-
-
-def _before_refinement(samples: Samples, pending: list[Pending], machine: Machine | None) -> dict[str, Any]:
-    """Return the memory of a method whose rows are not known yet, from its source's; with a grid, the largest."""
-    try:
-        workloads = filter(None, map(samples.workload, pending))
-        return max((_memory(each, machine) for each in workloads), key=lambda size: size["memory"], default={})
-    except UserError:  # the model is not here; the rows' own note is what matters first
-        return {}
 
 
 def _memory(workload: Workload, machine: Machine | None) -> dict[str, Any]:

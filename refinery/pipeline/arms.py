@@ -12,9 +12,10 @@ from evals.stats.deciding import detectable
 from refinery.data.sources import read_source
 from refinery.lab.benchmarks import SKILL_ITEMS
 from refinery.models.local.devices import format_bytes, using_device
+from refinery.plan.outlines import list_jobs
 from refinery.spec.sections import EvaluateSpec
 from refinery.spec.spec import Spec, list_needed
-from trainers.memory.check import Samples, pending_methods, training_machine
+from trainers.memory.check import Samples, training_machine
 from trainers.memory.fitting import add_headroom, choose_settings
 
 DISCORDANT = 0.25
@@ -42,8 +43,7 @@ def forecast_arms(spec: Spec) -> ArmsForecast:
     """From scratch. Raises UserError if the model or the rows cannot be read."""
     assert spec.train is not None
     with using_device(spec.device):
-        machine, pending = training_machine(), pending_methods(spec, None, ["refine", "train"])
-        workloads = filter(None, map(Samples(spec).workload, pending))
+        machine, workloads = training_machine(), Samples(spec).list_workloads(list_jobs(spec))
         fitted = {each.job.name: chosen.memory for each in workloads if (chosen := choose_settings(each, machine))}
     memory = {}
     for name in spec.train.methods:

@@ -4,28 +4,35 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from refinery.errors import UserError
+from refinery.pipeline.training.jobs import list_unfinished
 from refinery.plan.doctor_models import Finding, server_findings
 from refinery.plan.libraries import libraries
 from refinery.spec.check_stages import SERVED
 from refinery.spec.spec import Point, Spec, list_trackers
 from refinery.store.store import Store
-from trainers.memory.check import STAGES, check_memory, pending_methods
+from trainers.memory.check import STAGES, Work, check_memory
 from trainers.memory.host import check_host
 from trainers.watch.trackers import list_missing
 
+ALL_STAGES = (*STAGES, "report")
+
+
+def list_work(spec: Spec, store: Store, stages: Sequence[str] = ALL_STAGES) -> Work:
+    return [(point, list_unfinished(point.spec, store, stages)) for point in spec.points]
+
 
 def check_later_stages(
-    spec: Spec, store: Store, stages: Sequence[str] = (*STAGES, "report"), processes: int | None = None
+    spec: Spec, work: Work, store: Store, stages: Sequence[str] = ALL_STAGES, processes: int | None = None
 ) -> Iterator[Finding]:
-    is_training = any(pending_methods(point.spec, store, stages) for point in spec.points)
+    is_training = any(jobs for _, jobs in work)
     if is_training or "report" in stages:
         yield from _check_trackers(spec)
     if libraries(spec, [stage for stage in stages if is_training or stage != "train"])[1]:
         _, missing, cure = libraries(spec)  # of all stages, so that one command installs them
         yield Finding("fail", "libraries", f"not installed: {', '.join(missing)}: {cure}")
         return
-    yield from check_memory(spec, store, stages, processes)
-    yield from check_host(spec, store, stages)
+    yield from check_memory(spec, work, store, stages, processes)
+    yield from check_host(spec, work, stages)
     if "evaluate" in stages and stages[0] != "evaluate":  # a first stage finds out for itself
         yield from _check_servers(spec)
         yield from dict.fromkeys(finding for point in spec.points for finding in _check_benchmarks(point, store))

@@ -1,5 +1,6 @@
 """Train the rewriters that a spec's steps use, before the graph runs and only if an unfinished step needs them."""
 
+from dataclasses import replace
 from functools import partial
 
 from refinery.graph.steps import remember, stands
@@ -7,6 +8,7 @@ from refinery.models import identity
 from refinery.models.local.devices import describe_device
 from refinery.params import marked
 from refinery.pipeline.context import RunContext
+from refinery.plan.outlines import outline_rewriter
 from refinery.records import Example
 from refinery.spec.sections import StepSpec
 from refinery.spec.spec import Spec, needs, order, rewriter_identity
@@ -56,7 +58,8 @@ def _train(spec: Spec, run: RunContext, name: str) -> None:
 
     rewriter, label = spec.rewriters[name], f"train {name}"
     heldout = _held_out(spec, run, rewriter.data)
-    job = Jobs(spec, run).job(name, rewriter, rewriter.data, spec.seed, "rewriter", extra={"heldout": heldout})
+    job = Jobs(spec, run).job(outline_rewriter(spec, name).stages[0])
+    job = replace(job, extra={**job.extra, "heldout": heldout})
 
     def show(done: int, total: int, loss: float) -> None:
         run.progress.update(label, done, total, f"loss {loss:.3f}")

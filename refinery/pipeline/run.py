@@ -7,7 +7,6 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from importlib.util import find_spec
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from refinery.data.formats.decisions import read_decisions
 from refinery.data.notes import named_in, unused
@@ -33,6 +32,7 @@ from refinery.pipeline.stored_spec import keep_to_last_run
 from refinery.plan.doctor_devices import find_unusable_gpu
 from refinery.plan.keys import refuse_shared_key
 from refinery.plan.libraries import all_libraries
+from refinery.plan.outlines import JobOutline
 from refinery.records import REVIEW, SOURCE
 from refinery.spec import catalog
 from refinery.spec.auto.review import list_delivered
@@ -43,9 +43,6 @@ from refinery.store.outcomes import EARLIER
 from refinery.store.store import Store
 from trainers.named_paths import CHOSEN, deliver_checkpoint, withdraw_delivered
 from trainers.processes import count, first
-
-if TYPE_CHECKING:
-    from trainers.memory.check import Pending
 
 
 class NotDelivered(UserError):
@@ -136,11 +133,11 @@ def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
         run.progress.note(f"warning: this CPU has no bfloat16, and is many times slower in it; {cure}")
     if not (spec.train or spec.rewriters or spec.evaluate) or count() > 1:
         return
-    from refinery.pipeline.later_stages import check_later_stages
-    from trainers.memory.check import pending_methods
+    from refinery.pipeline.later_stages import check_later_stages, list_work
 
     run.progress.doing = "checking what the stages need"
-    findings = list(check_later_stages(spec, run.store, stages, run.processes))
+    work = list_work(spec, run.store, stages)
+    findings = list(check_later_stages(spec, work, run.store, stages, run.processes))
     lines = {"; ".join(filter(None, [each.message, each.cure])): each.level for each in findings}
     if refusals := [line for line, level in lines.items() if level == "fail"]:
         raise UserError("\n".join(refusals))
@@ -148,7 +145,7 @@ def _check_before(spec: Spec, run: RunContext, stages: Sequence[str]) -> None:
         run.progress.note(f"warning: {line}")
     if findings and (unused_gpu := find_unusable_gpu(spec.device)):
         run.progress.note(f"warning: {unused_gpu.message}; {unused_gpu.cure}")
-    if "evaluate" in stages and (pending := pending_methods(spec, run.store, stages)):
+    if "evaluate" in stages and (pending := [job for _, jobs in work for job in jobs]):
         _announce(spec, run, pending, stages)
 
 
@@ -160,7 +157,7 @@ def _emulates_bfloat16(spec: Spec) -> bool:
     return is_asked and has_bfloat16() is False and bool(find_spec("torch")) and default_device() == "cpu"
 
 
-def _announce(spec: Spec, run: RunContext, pending: Sequence["Pending"], stages: Sequence[str]) -> None:
+def _announce(spec: Spec, run: RunContext, pending: Sequence[JobOutline], stages: Sequence[str]) -> None:
     """Log the forecast of memory. Raises UserError if a container would end the run on the way."""
     from trainers.memory.peak import forecast_peaks
 

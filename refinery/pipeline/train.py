@@ -15,8 +15,9 @@ from refinery.models.local.devices import describe_device, is_out_of_memory
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.training import parallel_training
 from refinery.pipeline.training.choice import choose_grid_point
-from refinery.pipeline.training.jobs import STOP, Cell, Cells
+from refinery.pipeline.training.jobs import STOP, Cell, Jobs
 from refinery.pipeline.training.selection import Candidate, Selection
+from refinery.plan.outlines import outline_cell, outline_grid
 from refinery.records import SOURCE
 from refinery.spec.spec import Point, Spec
 from refinery.store.store import Row
@@ -96,8 +97,8 @@ class Training:
         assert point.spec.train is not None
         self.point, self.plan, self.run, self.processes = point, point.spec.train, run, processes
         self.store, self.say = run.store, run.progress
-        self.cells = Cells(point.spec, run)
-        self.selection = Selection(point.spec, run, partial(self.cells.rows, SOURCE, "validation"))
+        self.jobs = Jobs(point.spec, run)
+        self.selection = Selection(point.spec, run, partial(self.jobs.rows, SOURCE, "validation"))
         self.failed: list[str] = []
         self.done: list[Cell] = []
         self.choices: list[Row] = []
@@ -108,7 +109,7 @@ class Training:
 
     def train(self) -> None:
         """Tune and train every method with every seed. Raises UserError if the rows or the base model are missing."""
-        _ = self.cells.base
+        _ = self.jobs.base
         for name in self.plan.methods:
             try:
                 self._train_method(name)
@@ -125,7 +126,7 @@ class Training:
             if chosen is None:
                 self._note(name, seed, "", " ".join(self.failed[before:]))
                 continue
-            cell = self.cells.cell(name, seed, chosen)
+            cell = self.jobs.build(outline_cell(self.point.spec, name, seed, chosen))
             trained = self._train(cell, self._label("train", cell))
             self.done += [cell] if trained else []
             self._note(name, seed, fingerprint(cell.jobs[-1]), "" if trained else self.failed[-1])
@@ -146,7 +147,7 @@ class Training:
 
     def _tune(self, name: str) -> dict[str, Any] | None:
         """Train and score the grid; return the point that `select` prefers, or None if none can be taken."""
-        cells, tried = list(self.cells.tuning(name)), []
+        cells, tried = [self.jobs.build(cell) for cell in outline_grid(self.point.spec, name)], []
         grid, whole = [cell.point for cell in cells], [{**cell.point, STOP: 1} for cell in cells]
         if self.plan.select.keep:
             _ = self.selection.base_general  # a benchmark that cannot be scored fails before the grid is trained

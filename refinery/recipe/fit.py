@@ -9,6 +9,7 @@ from typing import Any
 from refinery.errors import UserError
 from refinery.models.local.devices import Machine, find_machine, format_bytes, using_device
 from refinery.pipeline.progress import to_stderr
+from refinery.plan.outlines import list_jobs
 from refinery.recipe.engine import choose_vllm_context
 from refinery.recipe.outline import Block, Entry, merge_blocks, render_yaml
 from refinery.recipe.rows import Rows
@@ -20,7 +21,7 @@ from refinery.spec.yaml import parse, path_of
 from refinery.versions import needed_by
 from trainers.job import Course
 from trainers.memory import fitting
-from trainers.memory.check import Samples, pending_methods
+from trainers.memory.check import Samples
 from trainers.memory.inference import FEW_ROWS, Inference, choose_inference, may_score_in_float32
 from trainers.memory.peak import estimate_encoders
 
@@ -103,7 +104,7 @@ def _estimate_training(spec: Spec, base: BaseShapes, settings: Settings) -> int:
     since they include the longest."""
     samples, course = Samples(spec), Course(settings.rows, 1, [], {})
     samples.shapes = base.tokenizer, base.skeleton
-    workloads = filter(None, map(samples.workload, pending_methods(spec, None, ["refine", "train"])))
+    workloads = samples.list_workloads(list_jobs(spec))
     choices = (fitting.choose_settings(replace(each, course=course), settings.machine) for each in workloads)
     return max((choice.memory for choice in choices if choice), default=0)
 
@@ -111,7 +112,7 @@ def _estimate_training(spec: Spec, base: BaseShapes, settings: Settings) -> int:
 def _fit_inference(spec: Spec, base: BaseShapes, settings: Settings, log: Callable[[str], None]) -> Inference:
     """Raises UserError if not even one of the longest rows fits beside the weights."""
     encoders = estimate_encoders(spec) if settings.machine.device == "cpu" else 0
-    may_widen = may_score_in_float32(spec, (each.params for each in pending_methods(spec, None, ["train"])))
+    may_widen = may_score_in_float32(spec, (each.params for each in list_jobs(spec, ["train"])))
     tokens = count_longest_tokens(settings)
     inference = choose_inference(base.skeleton, tokens, settings.machine, encoders, may_widen=may_widen)
     if not inference.batch_size:

@@ -14,6 +14,7 @@ from refinery.cli import app, main
 from refinery.errors import Bugs, UserError
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
+from refinery.plan.outlines import outline_cell, outline_grid
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
 from reports.blocks import Figure, plain
@@ -214,7 +215,7 @@ def test_mistaken_stages_and_names_are_said_with_their_place(tmp_path: Path) -> 
 
 
 def test_a_stage_replays_the_rows_of_those_before(tmp_path: Path) -> None:
-    from refinery.pipeline.training.jobs import Cells
+    from refinery.pipeline.training.jobs import Jobs
 
     stages = [{"data": "source"}, {"data": "second"}, {"data": "source", "name": "again"}]
     own = {"method": "sft_replay", "replay": "earlier", "ratio": 0.5}
@@ -222,7 +223,11 @@ def test_a_stage_replays_the_rows_of_those_before(tmp_path: Path) -> None:
     path = write(tmp_path, {"stages": stages, "methods": methods})
     assert refinery("run", str(path), "--stage", "refine").exit_code == 0
     spec = load_spec(path)
-    jobs = Cells(spec, RunContext(Store(spec.store_path, read_only=True), "", Progress())).cell("replay", 0, {}).jobs
+    jobs = (
+        Jobs(spec, RunContext(Store(spec.store_path, read_only=True), "", Progress()))
+        .build(outline_cell(spec, "replay", 0, {}))
+        .jobs
+    )
     words = [{example.question.split()[0] for example in job.extra["replay"]} for job in jobs]
     assert words == [set(), {"first"}, {"first", "second"}] and len(jobs[2].extra["replay"]) == 20
     result = refinery("train", str(path))
@@ -253,7 +258,7 @@ def test_earlier_rows_need_stages_and_their_word(tmp_path: Path) -> None:
 
 def test_a_preset_in_a_grid_or_a_matrix_fills_what_is_not_given(tmp_path: Path) -> None:
     """As that preset does where it stands in the method's own entry."""
-    from refinery.pipeline.training.jobs import Cells
+    from refinery.pipeline.training.jobs import Jobs
 
     methods = {"sdft": {"method": "sdft", "teacher_ema": 0.5, "lora": {"rank": 4}}}
     split = {"path": "first.jsonl", "split": {"train": 0.6, "validation": 0.4}}
@@ -266,7 +271,12 @@ def test_a_preset_in_a_grid_or_a_matrix_fills_what_is_not_given(tmp_path: Path) 
     path = write(tmp_path, {"methods": methods, "tune": {"preset": ["paper", "released"]}}, source=split)
     assert refinery("run", str(path), "--stage", "refine").exit_code == 0
     spec = load_spec(path)
-    cells = list(Cells(spec, RunContext(Store(spec.store_path, read_only=True), "", Progress())).tuning("sdft"))
+    cells = list(
+        map(
+            Jobs(spec, RunContext(Store(spec.store_path, read_only=True), "", Progress())).build,
+            outline_grid(spec, "sdft"),
+        )
+    )
     assert [cell.jobs[-1].params.model_dump() for cell in cells] == wanted
     assert [cell.label for cell in cells] == ["sdft preset=paper", "sdft preset=released"]
 

@@ -16,6 +16,7 @@ from refinery.models.local.devices import Machine, format_bytes
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
 from refinery.pipeline.run import STAGES, _check_before
+from refinery.plan.outlines import list_jobs
 from refinery.spec.load import load_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
@@ -36,6 +37,10 @@ def write_spec(**keys: Any) -> Any:
 @pytest.fixture(autouse=True)
 def _in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
+
+
+def work(spec, stages=("refine", "train")):
+    return [(point, list_jobs(point.spec, stages)) for point in spec.points]
 
 
 def pretend(monkeypatch: pytest.MonkeyPatch, device: str, memory: float) -> None:
@@ -59,8 +64,8 @@ def test_only_what_cannot_fit_a_gpu_is_refused(
     pretend(monkeypatch, device, gigabytes * GIB)
     model = write_shapes(Path("model").absolute(), "Qwen/Qwen2.5-7B-Instruct")
     spec = write_spec(model=model, train={**TRAIN, "defaults": {"lora": lora}}, evaluate={"domain": ["heldout"]})
-    assert [finding.level for finding in memory_check.check_memory(spec, None)] == levels
-    assert not list(memory_check.check_memory(spec, None, ["refine", "report"]))
+    assert [finding.level for finding in memory_check.check_memory(spec, work(spec), None)] == levels
+    assert not list(memory_check.check_memory(spec, work(spec, ["refine"]), None, ["refine", "report"]))
 
 
 @pytest.mark.slow
@@ -69,8 +74,11 @@ def test_what_was_trained_on_a_larger_card_is_not_refused(monkeypatch: pytest.Mo
     assert call("train", "spec.yaml").code == 0
     pretend(monkeypatch, "cuda", 1000)
     assert call("train", "spec.yaml").code == 0
-    other = call("train", "spec.yaml", "--set", "train.defaults.batch_size=4")
-    assert other.code == 2 and "training sft needs about" in other.err
+    assert call("doctor", "spec.yaml").code == 0
+    for change in ("train.defaults.batch_size=4", "train.seeds=[0, 1]", "source.limit=6"):
+        for command in ("doctor", "train"):
+            other = call(command, "spec.yaml", "--set", change)
+            assert other.code == 2 and "training sft needs about" in other.out + other.err
 
 
 @pytest.fixture
@@ -152,7 +160,7 @@ def test_a_password_in_a_rollout_server_s_address_is_not_stored() -> None:
 def test_a_teacher_that_is_not_there_is_left_to_its_training_run() -> None:
     Path("empty").mkdir()
     spec = write_spec(train={"methods": {"gkd": {"method": "gkd", "teacher": {"model": "./empty"}}}})
-    (finding,) = memory_check.check_memory(spec, None)
+    (finding,) = memory_check.check_memory(spec, work(spec), None)
     assert finding.level == "warn" and "not estimated" in finding.message
 
 
@@ -181,13 +189,23 @@ def test_disk_host_memory_and_bitsandbytes(monkeypatch, lora, disk, host, missin
     train = {"methods": {"a": {"method": "sft"}, "b": {"method": "dft"}}, "tune": {"stop_after": [1, 0.5]}}
     train |= {"defaults": {"lora": lora}, "select": {"among": ["a", "b"]}}
     spec = write_spec(model=write_shapes(Path("model"), "Qwen/Qwen2.5-7B-Instruct"), train=train)
-    assert [(each.level, each.what) for each in host_check.check_host(spec, None)] == expected
+    assert [(each.level, each.what) for each in host_check.check_host(spec, work(spec))] == expected
+
+
+STAGED = {"stages": [{"data": "source", "name": "first"}, {"data": "source", "name": "second"}]}
+
+
+@pytest.mark.parametrize(("keys", "checkpoints"), [(STAGED, 6), ({"tune": {"learning_rate": [1e-4, 1e-5]}}, 4)])
+def test_every_seed_and_stage_needs_disk_but_only_the_chosen_point_gets_more_seeds(keys, checkpoints) -> None:
+    train = {"methods": {"sft": {"method": "sft"}}, "seeds": [0, 1, 2], **keys}
+    spec = write_spec(model=write_shapes(Path("model"), "Qwen/Qwen2.5-7B-Instruct"), train=train)
+    assert host_check.estimate_host(spec, list_jobs(spec)).checkpoints == checkpoints * 4 * WEIGHTS
 
 
 def test_a_container_refuses_what_a_host_only_warns_of(monkeypatch) -> None:
     monkeypatch.setattr(memory_check, "training_machine", lambda processes: Machine("cpu", 24 * GIB, is_limited=True))
     spec = write_spec(model=write_shapes(Path("model"), "Qwen/Qwen2.5-7B-Instruct"), train=TRAIN)
-    (finding,) = memory_check.check_memory(spec, None)
+    (finding,) = memory_check.check_memory(spec, work(spec), None)
     assert finding.level == "fail" and "this container's 24 GiB" in finding.message
 
 
@@ -197,7 +215,7 @@ def test_a_container_refuses_activations_that_do_not_fit_beside_weights_that_do(
     for is_limited, level in ((True, "fail"), (False, "warn")):
         machine = Machine("cpu", 8 * GIB, is_limited=is_limited)
         monkeypatch.setattr(memory_check, "training_machine", lambda processes, machine=machine: machine)
-        assert [each.level for each in memory_check.check_memory(spec, None)] == [level]
+        assert [each.level for each in memory_check.check_memory(spec, work(spec), None)] == [level]
 
 
 def test_a_gpu_run_is_refused_if_its_container_cannot_hold_the_weights(monkeypatch) -> None:
@@ -205,7 +223,7 @@ def test_a_gpu_run_is_refused_if_its_container_cannot_hold_the_weights(monkeypat
     monkeypatch.setattr(host_check, "find_host_memory", lambda: 4 * GIB)
     monkeypatch.setattr(host_check, "find_physical_memory", lambda: 64 * GIB)
     spec = write_spec(model=write_shapes(Path("model"), "Qwen/Qwen2.5-1.5B-Instruct"), train=TRAIN)
-    assert [(each.level, "its container" in each.message) for each in host_check.check_host(spec, None)] == [
+    assert [(each.level, "its container" in each.message) for each in host_check.check_host(spec, work(spec))] == [
         ("fail", True)
     ]
 
@@ -255,7 +273,7 @@ def test_room_for_the_merged_weights_that_vllm_scores(monkeypatch, backend, copi
     train = {"methods": {"a": {"method": "sft", "lora": {"merge": False}}}}
     model = write_shapes(Path("model"), "Qwen/Qwen2.5-7B-Instruct")
     spec = write_spec(model=model, train=train, evaluate={"backend": backend, "domain": ["heldout"]})
-    assert ["TMPDIR" in each.cure for each in host_check.check_host(spec, None)] == [True] * warns
+    assert ["TMPDIR" in each.cure for each in host_check.check_host(spec, work(spec))] == [True] * warns
 
 
 @pytest.mark.parametrize(

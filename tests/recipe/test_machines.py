@@ -12,13 +12,13 @@ import refinery
 from refinery.lab import BASE
 from refinery.models.files.reference import ModelRef
 from refinery.models.local.devices import Machine
+from refinery.plan.outlines import list_jobs
 from refinery.recipe.external.repair import write_repair_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
 from tests.gpu.twins import GIB, SHAPES, write_shapes
 from tests.models import server as loopback
 from tests.models.test_likelihoods import VLLM, small_vllm  # noqa: F401
-from trainers.memory.check import pending_methods
 from trainers.memory.inference import choose_inference
 from trainers.memory.peak import forecast_peaks
 
@@ -101,7 +101,7 @@ def test_the_forecast_foresees_scoring_in_float32(monkeypatch):
 
     def forecast(*overrides):
         spec = refinery.load_spec("rows.yaml", list(overrides))
-        return forecast_peaks(spec, pending_methods(spec, None, ["train"]), machine)["evaluate"]
+        return forecast_peaks(spec, list_jobs(spec, ["train"]), machine)["evaluate"]
 
     narrow = forecast("train.defaults.save_dtype=bfloat16")
     assert forecast() == forecast("evaluate.dtype=float32") > narrow + 2 * 1.5e9  # two more bytes a weight
@@ -118,7 +118,7 @@ def test_in_a_container_a_run_announces_no_more_than_the_limit_or_is_refused(mon
         return
     spec = refinery.init("rows.jsonl", model)
     assert (spec.train.methods["sft"].params.lora is not None) == has_lora
-    assert max(forecast_peaks(spec, pending_methods(spec, None, ["train"]), machine).values()) <= machine.memory
+    assert max(forecast_peaks(spec, list_jobs(spec, ["train"]), machine).values()) <= machine.memory
 
 
 @pytest.mark.slow

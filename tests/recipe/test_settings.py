@@ -11,7 +11,8 @@ import refinery
 from refinery.models.local.devices import Machine
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
-from refinery.pipeline.training.jobs import Cells
+from refinery.pipeline.training.jobs import Jobs
+from refinery.plan.outlines import outline_cell
 from refinery.recipe.external.repair import write_repair_spec
 from refinery.store.store import Store
 from tests.cli_tools import call
@@ -86,7 +87,7 @@ def test_validation_is_read_unless_the_answers_are_reworded(is_reworded, read, m
     rows = [row if is_reworded else replace(row, response=row.answer) for row in make_examples()]
     rows[:3] = [replace(row, split="validation") for row in rows[:3]]
     monkeypatch.setattr(RunContext, "examples", lambda *_: rows)
-    (job,) = Cells(spec, RunContext(Store(spec.store_path), "", Progress())).cell("sft", 0, {}).jobs
+    (job,) = Jobs(spec, RunContext(Store(spec.store_path), "", Progress())).build(outline_cell(spec, "sft", 0, {})).jobs
     assert list(job.validation) == rows[:read]
 
 
@@ -106,7 +107,7 @@ def test_the_sources_validation_rows_end_the_training_on_a_part_of_its_rows(quer
     Path("spec.yaml").write_text(json.dumps(keys))
     spec = refinery.load_spec("spec.yaml")
     run = RunContext(refinery.run(spec, ["refine"]), "", Progress())
-    (job,) = Cells(spec, run).cell("sft", 0, {}).jobs
+    (job,) = Jobs(spec, run).build(outline_cell(spec, "sft", 0, {})).jobs
     held_out = run.examples(spec, "source", "validation")
     assert held_out and list(job.validation) == (held_out if is_read else [])
 
@@ -119,6 +120,10 @@ def test_rewritten_epochs_limit_only_rewritten_rows(is_rewritten, epochs, traine
 
     def build_job(*keys):
         spec = refinery.load_spec(file, [f"train.defaults.{key}" for key in keys])
-        return Cells(spec, RunContext(Store(spec.store_path), "", Progress())).cell("sft", 0, {}).jobs[0]
+        return (
+            Jobs(spec, RunContext(Store(spec.store_path), "", Progress()))
+            .build(outline_cell(spec, "sft", 0, {}))
+            .jobs[0]
+        )
 
     assert build_job(f"epochs={epochs}", "rewritten_epochs=2").params == build_job(f"epochs={trained}").params

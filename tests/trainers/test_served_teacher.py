@@ -137,6 +137,7 @@ def test_a_spec_names_it_as_its_models_do(tmp_path: Path) -> None:
     from refinery.pipeline.context import RunContext
     from refinery.pipeline.progress import Progress
     from refinery.pipeline.training.jobs import Jobs
+    from refinery.plan.outlines import outline_cell
     from refinery.store.store import Store
 
     path = tmp_path / "spec.yaml"
@@ -145,7 +146,7 @@ def test_a_spec_names_it_as_its_models_do(tmp_path: Path) -> None:
     assert spec.train is not None
     jobs = Jobs(spec, RunContext(Store(spec.store_path), "", Progress()))
     jobs._known["source"] = [], ""
-    one = jobs.job("one", spec.train.methods["one"], "source", 0, "final")
+    one = jobs.job(outline_cell(spec, "one", 0, {}).stages[0])
     assert one.teacher_server == spec.models["big"]
     assert one.teacher_identity == "org/big at localhost:1/v1"
     assert one.teacher_identity != identity(spec.models["big"])  # what is sent is tokens alone

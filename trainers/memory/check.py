@@ -1,23 +1,21 @@
 """Check that a spec's training and evaluation fit the machine, before any row is refined. Loads no weights."""
 
-import itertools
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 from refinery.data.sources import read_source
 from refinery.errors import UserError
-from refinery.errors.secrets import mask_values
 from refinery.models.local.devices import Machine, find_machine, format_bytes, free_memory, using_device
 from refinery.models.tokens import context_of
-from refinery.params import marked, varied
+from refinery.params import marked
 from refinery.plan.doctor_models import Finding
+from refinery.plan.outlines import JobOutline
 from refinery.spec import catalog
-from refinery.spec.sections import MethodSpec
-from refinery.spec.spec import Spec
+from refinery.spec.spec import Point, Spec
 from refinery.store.store import Store
 from refinery.versions import needed_by
 from trainers import data
@@ -32,14 +30,8 @@ SAMPLE = 256
 STAGES = ("refine", "train", "evaluate")
 
 
-@dataclass(frozen=True)
-class Pending:
-    """A method of a spec with one choice of tuned settings."""
-
-    name: str
-    method: MethodSpec
-    params: Any
-    is_rewriter: bool = False
+Work = Sequence[tuple[Point, Sequence[JobOutline]]]
+"""Each point of a matrix with the training runs that are still to do."""
 
 
 class Samples:
@@ -55,7 +47,12 @@ class Samples:
         """The model's tokenizer and skeleton. Raises UserError if they cannot be loaded."""
         return self.spec.model_ref.load_shapes()
 
-    def workload(self, pending: Pending) -> Workload | None:
+    def list_workloads(self, jobs: Sequence[JobOutline]) -> list[Workload]:
+        """Seeds need the same memory, so one stands for all."""
+        distinct = {(job.name, repr(job.params)): job for job in jobs}
+        return list(filter(None, map(self._workload, distinct.values())))
+
+    def _workload(self, pending: JobOutline) -> Workload | None:
         """None if the method trains nothing."""
         spec, params, method = self.spec, pending.params, pending.method
         teacher = spec.served_teacher(getattr(getattr(params, "teacher", None), "model", ""))
@@ -64,8 +61,7 @@ class Samples:
             if params.init:
                 return None
             job = parent(job, derived.AFTER)
-        stages = spec.train.stages if spec.train and not pending.is_rewriter else []
-        step, model = stages[0].data if stages else method.data, self.shapes[1]
+        step, model = pending.data, self.shapes[1]
         while step in spec.graph:
             step = spec.graph[step].upstream[0]
         key = step, min(params.max_length, context_of(model.config) or params.max_length)
@@ -97,14 +93,13 @@ class Samples:
 
 
 def check_memory(
-    spec: Spec, store: Store | None, stages: Sequence[str] = STAGES, processes: int | None = None
+    spec: Spec, work: Work, store: Store | None, stages: Sequence[str] = STAGES, processes: int | None = None
 ) -> Iterator[Finding]:
     """Yield findings on what these stages still have to do. A finding fails if weights and optimiser state alone
     exceed a GPU, or the smallest estimate a container's limit, where the process would be ended without a word. What is
     merely tight is a warning, since activations are estimated and a host can swap."""
     with using_device(spec.device), needed_by("training and evaluation"):
-        for point in spec.points:
-            pending = pending_methods(point.spec, store, stages)
+        for point, pending in work:
             evaluates = "evaluate" in stages and _evaluates_here(point.spec, store)
             if not pending and not evaluates:
                 continue
@@ -116,14 +111,6 @@ def check_memory(
                 findings = [Finding("warn", "memory", f"memory is not estimated: {error}")]
             for finding in findings:
                 yield replace(finding, message=f"{point.label}: {finding.message}") if point.keys else finding
-
-
-def variants(spec: Spec, name: str) -> list[Pending]:
-    """Return a method of `train` with each point of the tuning grid."""
-    assert spec.train is not None
-    method, tune = spec.train.methods[name], spec.train.tune
-    grid = (dict(zip(tune, values, strict=True)) for values in itertools.product(*tune.values()))
-    return [Pending(name, method, varied(method.params, point)) for point in grid]
 
 
 def training_machine(processes: int | None = None) -> Machine:
@@ -139,31 +126,11 @@ def sharing_processes(methods: Sequence[TrainParams], most: int) -> int:
     return next(count for count in range(most, 0, -1) if all(params.shared_by(count) for params in methods))
 
 
-def pending_methods(spec: Spec, store: Store | None, stages: Sequence[str]) -> list[Pending]:
-    """Return what these stages train, except settings that have finished on this model before: they may have run on
-    another machine."""
-    methods = [Pending(name, each, each.params, True) for name, each in spec.rewriters.items() if "refine" in stages]
-    if spec.train and "train" in stages:
-        methods += [each for name in spec.train.methods for each in variants(spec, name)]
-    rows = store.checkpoints() if store and methods else []
-    finished = [
-        row for row in rows if row["status"] == "complete" and (row["manifest"] or {}).get("model") == spec.model
-    ]
-
-    def has_finished(each: Pending) -> bool:
-        params = mask_values(each.params.model_dump(mode="json"))
-        same_method = (row["params"] for row in finished if row["method"] == each.method.method)
-        return any(all(params.get(key) == value for key, value in stored.items()) for stored in same_method)
-
-    return [each for each in methods if not has_finished(each)]
-
-
-def _training(samples: Samples, pending: Sequence[Pending], machine: Machine) -> Iterator[Finding]:
+def _training(samples: Samples, pending: Sequence[JobOutline], machine: Machine) -> Iterator[Finding]:
     count = sharing_processes([each.params for each in pending if not each.is_rewriter], machine.count)
     for is_rewriter in (True, False):
         group = [each for each in pending if each.is_rewriter == is_rewriter]
-        workloads = filter(None, map(samples.workload, group))
-        yield from _judge_training(list(workloads), replace(machine, count=1 if is_rewriter else count))
+        yield from _judge_training(samples.list_workloads(group), replace(machine, count=1 if is_rewriter else count))
 
 
 def _judge_training(workloads: Sequence[Workload], machine: Machine) -> Iterator[Finding]:
@@ -206,7 +173,7 @@ def _evaluates_here(spec: Spec, store: Store | None) -> bool:
     return not (store and any(store.scores(base) for base in bases))
 
 
-def _evaluation(samples: Samples, pending: Sequence[Pending], machine: Machine) -> Iterator[Finding]:
+def _evaluation(samples: Samples, pending: Sequence[JobOutline], machine: Machine) -> Iterator[Finding]:
     """Batches shrink to one item, so only that has to fit."""
     spec = samples.spec
     assert spec.evaluate is not None

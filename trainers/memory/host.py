@@ -14,11 +14,11 @@ from refinery.errors import UserError
 from refinery.models.local.devices import find_host_memory, find_physical_memory, format_bytes, using_device
 from refinery.models.weights import weight_files
 from refinery.plan.doctor_models import Finding
+from refinery.plan.outlines import JobOutline
 from refinery.spec import catalog
 from refinery.spec.spec import Spec
-from refinery.store.store import Store
 from refinery.versions import install_command
-from trainers.memory.check import STAGES, Pending, pending_methods, training_machine
+from trainers.memory.check import STAGES, Work, training_machine
 from trainers.weights.lora import adapted_shapes
 from trainers.weights.rounding import count_saved_bytes
 from trainers.weights.stored import is_stored_as_loaded
@@ -43,10 +43,9 @@ class HostNeeds:
     """An adapter that vLLM scores is merged into the temporary folder first; the largest."""
 
 
-def check_host(spec: Spec, store: Store | None, stages: Sequence[str] = STAGES) -> Iterator[Finding]:
+def check_host(spec: Spec, work: Work, stages: Sequence[str] = STAGES) -> Iterator[Finding]:
     """Yield only what is wrong. Host memory is a warning, since a host may swap; a container ends the process."""
-    work = [(point.spec, pending_methods(point.spec, store, stages)) for point in spec.points]
-    if not find_spec("bitsandbytes") and any(_quantises(point, pending, stages) for point, pending in work):
+    if not find_spec("bitsandbytes") and any(_quantises(point.spec, pending, stages) for point, pending in work):
         yield Finding(
             "fail", "libraries", "`bits` and 8-bit optimizers need bitsandbytes", install_command("quantization")
         )
@@ -55,7 +54,7 @@ def check_host(spec: Spec, store: Store | None, stages: Sequence[str] = STAGES) 
     with using_device(spec.device):
         machine = training_machine()
     try:
-        needs = [estimate_host(point, pending) for point, pending in work if pending]
+        needs = [estimate_host(point.spec, pending) for point, pending in work if pending]
     except UserError:  # the stage that needs the model reports it
         return
     memory = max(each.memory for each in needs)
@@ -82,7 +81,7 @@ def check_host(spec: Spec, store: Store | None, stages: Sequence[str] = STAGES) 
             yield Finding("warn", "disk", f"{message}, and {format_bytes(free)} will be free there", cure)
 
 
-def _quantises(spec: Spec, pending: Sequence[Pending], stages: Sequence[str]) -> bool:
+def _quantises(spec: Spec, pending: Sequence[JobOutline], stages: Sequence[str]) -> bool:
     generates = "refine" in stages and any(model.bits for model in spec.models.values())
     scores = (
         spec.evaluate is not None and spec.evaluate.bits is not None and not {"train", "evaluate"}.isdisjoint(stages)
@@ -90,7 +89,7 @@ def _quantises(spec: Spec, pending: Sequence[Pending], stages: Sequence[str]) ->
     return generates or scores or any(each.params.libraries for each in pending)
 
 
-def estimate_host(spec: Spec, pending: Sequence[Pending]) -> HostNeeds:
+def estimate_host(spec: Spec, pending: Sequence[JobOutline]) -> HostNeeds:
     """Raises UserError if the model's shapes cannot be loaded."""
     model = spec.model_ref.load_shapes()[1]
     weights, train = model.num_parameters(), spec.train
@@ -101,10 +100,11 @@ def estimate_host(spec: Spec, pending: Sequence[Pending]) -> HostNeeds:
         whole = weights * count_saved_bytes(params.save_dtype)
         trained = lora.rank * sum(map(sum, adapted_shapes(model, lora.layers))) if lora else weights
         is_unmerged = lora is not None and not lora.merge
-        runs = 1 if each.is_rewriter or not train else (1 + (len(train.seeds) - 1) * (each.name not in counted))
-        counted.add(each.name)  # only the chosen point of a grid is trained with the other seeds
-        stages = max(1, len(train.stages)) if train and not each.is_rewriter else 1
-        checkpoints += runs * stages * (2 * 4 * trained if is_unmerged else whole)
+        runs = 1
+        if train and train.tune and not each.is_rewriter and each.name not in counted:
+            runs = len(train.seeds)  # only the chosen point of a grid is trained with the other seeds
+        counted.add(each.name)
+        checkpoints += runs * (2 * 4 * trained if is_unmerged else whole)
         temporary = max(temporary, _count_served_bytes(spec, weights, is_unmerged))
         delivered = max(delivered, whole if is_unmerged and train and train.select.among else 0)
         kept = 2 if (params.max_steps or math.inf) >= params.save_every else int(params.stop_after < 1)

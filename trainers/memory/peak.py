@@ -17,20 +17,21 @@ from refinery.models.local.devices import Machine
 from refinery.models.local.dimensions import USUAL_TOKENS
 from refinery.models.local.entailment import DEFAULT as CROSS_ENCODER
 from refinery.params import marked
+from refinery.plan.outlines import JobOutline
 from refinery.spec.spec import Spec
-from trainers.memory.check import Pending, Samples
+from trainers.memory.check import Samples
 from trainers.memory.fitting import Workload, add_headroom, choose_settings
 from trainers.memory.host import estimate_host
 from trainers.memory.inference import estimate_generation, may_score_in_float32
 
 
-def forecast_peaks(spec: Spec, pending: Sequence[Pending], machine: Machine) -> dict[str, int]:
+def forecast_peaks(spec: Spec, pending: Sequence[JobOutline], machine: Machine) -> dict[str, int]:
     """Return bytes by stage; {} unless the spec is of the kind that `run ROWS` and `repair` write. Raises UserError if
     its model or rows cannot be read."""
     is_written = all(each.params.is_steered for each in pending)
     if not (is_written and machine.device == "cpu" and spec.source and spec.train) or spec.matrix:
         return {}
-    if not (workloads := list(filter(None, map(Samples(spec).workload, pending)))):
+    if not (workloads := Samples(spec).list_workloads(pending)):
         return {}
     model, settings = workloads[0].model, spec.evaluate
     tokens = _count_longest(workloads[0], settings.max_tokens if settings else 0)
@@ -42,7 +43,7 @@ def forecast_peaks(spec: Spec, pending: Sequence[Pending], machine: Machine) -> 
     rewriting = max((needed for name, needed in fitted.items() if name in spec.rewriters), default=0)
     training = max((needed for name, needed in fitted.items() if name not in spec.rewriters), default=0)
     encoders = estimate_encoders(spec)
-    diagnoses = any(each.method.data in spec.graph for each in pending)  # how the rows differ from the source's
+    diagnoses = any(each.data in spec.graph for each in pending)  # how the rows differ from the source's
     needs = {
         "refine": max(rewriting, _estimate_writers(spec, tokens, machine)) + encoders,
         "train": max(training, scoring, estimate_host(spec, pending).memory),

@@ -1,46 +1,36 @@
-"""The training runs that a spec asks for. `run` trains them and `train --plan` lists them."""
+"""Build the training jobs that a spec outlines (refinery/plan/outlines.py), with their rows and weights."""
 
-import itertools
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 from refinery.errors import UserError
 from refinery.models import identity
 from refinery.models.files.gguf import is_gguf
 from refinery.models.settings import ModelSpec
 from refinery.models.weights import resolve, weight_files
-from refinery.params import EARLIER, marked, varied
+from refinery.params import EARLIER, marked
 from refinery.pipeline.context import RunContext
+from refinery.pipeline.progress import Progress
+from refinery.plan.outlines import CellOutline, JobOutline, list_cells, list_jobs
 from refinery.records import SOURCE, Example, handed_digest
-from refinery.spec.spec import MethodSpec, Spec
+from refinery.spec.spec import Spec
+from refinery.store.store import Store
 from trainers.distill.params import OtherModel
-from trainers.job import Role, TrainJob, directory, fingerprint
+from trainers.folder import stands
+from trainers.job import TrainJob, directory, fingerprint
 from trainers.params import TrainParams
 
 STOP = "stop_after"
 
 
 @dataclass(frozen=True)
-class Cell:
-    """One method with one seed and one choice of tuned settings. Its jobs are its stages; the last one makes the
-    weights that are compared."""
-
-    method: str
-    """Its name in the spec."""
-    seed: int
-    point: dict[str, Any]
+class Cell(CellOutline):
     jobs: list[TrainJob]
-
-    @property
-    def label(self) -> str:
-        """ "sft_raw seed 1", or while tuning "sft_raw learning_rate=0.001"."""
-        if self.jobs[-1].role == "tuning":
-            return " ".join([self.method, *(f"{key}={value}" for key, value in self.point.items())])
-        return f"{self.method} seed {self.seed}"
+    """One for each stage."""
 
 
 class Jobs:
@@ -95,28 +85,26 @@ class Jobs:
             self._known[name] = found, handed_digest(found)
         return self._known[name]
 
-    def job(
-        self,
-        name: str,
-        method: MethodSpec,
-        data: str,
-        seed: int,
-        role: Role,
-        point: Mapping[str, Any] | None = None,
-        before: TrainJob | None = None,
-        extra: Mapping[str, Any] | None = None,
-    ) -> TrainJob:
-        """Build one job. `point`: tuned parameters, which override the method's. `before`: the job whose weights it
-        starts from."""
-        params = cast(TrainParams, varied(method.params, dict(point or {})))
-        params = params.model_copy(update={"init": None}) if before else params  # only the first stage starts there
-        params = self._limit_epochs(data, params)
+    def build(self, cell: CellOutline) -> Cell:
+        """Raises NotRefined if a step that it reads is not complete."""
+        jobs: list[TrainJob] = []
+        for stage in cell.stages:
+            jobs.append(self.job(stage, jobs[-1] if jobs else None))
+        if cell.role == "tuning" and self.spec.train and STOP in cell.point:
+            later = [stop for stop in self.spec.train.tune[STOP] if stop > cell.point[STOP]]
+            jobs = [replace(job, next_stop=min(later, default=None)) for job in jobs]
+        return Cell(**vars(cell), jobs=jobs)
+
+    def job(self, outline: JobOutline, before: TrainJob | None = None) -> TrainJob:
+        """`before`: the job whose weights it starts from."""
+        data = outline.data
+        params = self._limit_epochs(data, outline.params)
         teacher = getattr(params, "teacher", None)
         return TrainJob(
-            name=name,
-            method=method.method,
+            name=outline.name,
+            method=outline.method.method,
             params=params,
-            seed=seed,
+            seed=outline.seed,
             model=str(directory(before)) if before else self.spec.model,
             base_identity=f"checkpoint:{fingerprint(before)}" if before else self.base,
             teacher_identity=self._teacher(teacher),
@@ -126,11 +114,11 @@ class Jobs:
             out=self.spec.weights_folder,
             store=self.run.store,
             run_id=self.run.id,
-            role=role,
+            role=outline.role,
             revision=None if before else self.spec.revision,
             trust_remote_code=self.spec.trust_remote_code,
             origin=self.spec.model if before else "",
-            extra=dict(extra or {}),
+            extra=self._extra(outline),
             chat_template_kwargs=self.spec.chat_template_kwargs,
             fast_paths=self.spec.fast_paths,
             init_identity=self.weights(params.init, None) if params.init else "",
@@ -164,46 +152,25 @@ class Jobs:
     def _is_rewritten(self, step: str) -> bool:
         return any(row.response != row.answer for row in self.rows(step, "train"))
 
-
-class Cells(Jobs):
-    """Builds the training runs of the section `train`, each as a Cell."""
-
-    def __init__(self, spec: Spec, run: RunContext):
-        assert spec.train is not None
-        super().__init__(spec, run)
-        self.plan = spec.train
-
-    def tuning(self, name: str) -> Iterator[Cell]:
-        """A cell for each combination of `train.tune`, all with the first seed; none without `train.tune`."""
-        for values in itertools.product(*self.plan.tune.values()) if self.plan.tune else ():
-            cell = self.cell(name, self.plan.seeds[0], dict(zip(self.plan.tune, values, strict=True)), "tuning")
-            later = [stop for stop in self.plan.tune.get(STOP, ()) if stop > cell.point[STOP]]
-            yield replace(cell, jobs=[replace(job, next_stop=min(later, default=None)) for job in cell.jobs])
-
-    def cell(self, name: str, seed: int, point: dict[str, Any], role: Role = "final") -> Cell:
-        """Build the cell of one method and seed: a single job, or one job per stage, each starting from the previous
-        stage's weights."""
-        own = self.plan.methods[name]
-        if not self.plan.stages:
-            extra = self._extra(own, point, ())
-            return Cell(name, seed, point, [self.job(name, own, own.data, seed, role, point, extra=extra)])
-        jobs: list[TrainJob] = []
-        earlier: list[str] = []
-        for number, stage in enumerate(self.plan.stages, 1):
-            last = number == len(self.plan.stages)
-            method = self.plan.methods[stage.method] if stage.method else own
-            label = name if last else f"{name}@{stage.name or stage.data}"
-            extra = self._extra(method, point, earlier)
-            before = jobs[-1] if jobs else None
-            jobs.append(self.job(label, method, stage.data, seed, role if last else "stage", point, before, extra))
-            earlier.append(stage.data)
-        return Cell(name, seed, point, jobs)
-
-    def _extra(self, method: MethodSpec, point: dict[str, Any], earlier: Sequence[str]) -> dict[str, list[Example]]:
-        """Rows of other steps that the method's parameters name, such as `replay: general`. `earlier`: the steps that
-        earlier stages were trained on."""
+    def _extra(self, outline: JobOutline) -> dict[str, list[Example]]:
+        """Rows of other steps that the method's parameters name, such as `replay: general`."""
         found = {}
-        for path, named in marked(varied(method.params, point), "step"):
-            steps = dict.fromkeys(earlier) if named == EARLIER else [named]
+        for path, named in marked(outline.params, "step"):
+            steps = dict.fromkeys(outline.earlier) if named == EARLIER else [named]
             found[str(path[0])] = [example for step in steps for example in self.rows(step, "train")]
         return found
+
+
+def list_unfinished(spec: Spec, store: Store, stages: Sequence[str]) -> list[JobOutline]:
+    """Return what these stages still have to train. What is complete may have run on a larger machine."""
+    if not store.checkpoints():  # a first run need not read its rows to know
+        return list_jobs(spec, stages)
+    jobs, unfinished = Jobs(spec, RunContext(store, "", Progress(), is_planning=True)), []
+    for cell in list_cells(spec, stages):
+        try:
+            built = jobs.build(cell).jobs
+        except UserError:  # its rows are not refined yet, or its stage will say what is wrong
+            unfinished += cell.stages
+        else:
+            unfinished += [each for each, job in zip(cell.stages, built, strict=True) if not stands(directory(job))]
+    return unfinished

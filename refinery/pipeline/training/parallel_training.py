@@ -9,7 +9,6 @@ import os
 import pickle
 import subprocess
 import sys
-from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -17,13 +16,12 @@ from typing import Any
 
 from refinery.errors import Bugs, UserError
 from refinery.models.local.devices import default_device, release_memory
-from refinery.params import varied
 from refinery.pipeline.context import RunContext
 from refinery.pipeline.progress import Progress
+from refinery.plan.outlines import list_jobs
 from refinery.spec.spec import Spec
 from trainers import processes
 from trainers.memory.check import sharing_processes
-from trainers.params import TrainParams
 
 JOB, DONE, ERRORS, SETTINGS = "job.pickle", "done-{}.pickle", "stderr", "accelerate.json"
 
@@ -66,23 +64,12 @@ def count(spec: Spec, run: RunContext) -> int:
         raise UserError(f"{most} processes need a GPU each, and there are {gpus}")
     if most == 1:
         return 1
-    methods = list(_methods(spec))
+    methods = [(job.name, job.params) for point in spec.points for job in list_jobs(point.spec, ["train"])]
     found = sharing_processes([params for _, params in methods], most)
     alone = next((name for name, params in methods if not params.shared_by(most)), "")
     why = f": {most} cannot share the steps of {alone}" if alone else ""
     run.progress.note(f"training on {found} of {gpus} GPUs{why}" if gpus else f"training in {found} processes{why}")
     return found
-
-
-def _methods(spec: Spec) -> Iterator[tuple[str, TrainParams]]:
-    """(name, parameters) of every method, and of its tuned variants."""
-    for point in spec.points:
-        train = point.spec.train
-        assert train is not None
-        for name, method in train.methods.items():
-            yield name, method.params  # type: ignore[misc]
-            for key, values in train.tune.items():
-                yield from ((name, varied(method.params, {key: value})) for value in values)
 
 
 def train(spec: Spec, run: RunContext, number: int) -> list[str]:
