@@ -1,7 +1,7 @@
 # Run: refinery run specs/aims.yaml
 # yaml-language-server: $schema=refinery.schema.json
 #
-# The steps that `refinery run ROWS` writes for a FAQ, a manner and a scope (docs/aims.md), to use in a spec of your own.
+# The steps that `refinery run ROWS` writes for a FAQ, a style and a scope (docs/aims.md), to use in a spec of your own.
 # The lab's model cannot reword or imitate, so set `model` to see them work.
 # Hardware: a CPU with 4 GB of memory.
 name: aims

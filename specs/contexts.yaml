@@ -33,7 +33,7 @@ graph:
     op: check_answer
     from: close
     kind: last_word
-  fused: # Eq 4: the reference's facts in the model's manner
+  fused: # Eq 4: the reference's facts in the model's style
     op: fuse
     from: agrees
     preset: raft

@@ -19,7 +19,7 @@ source:
   split: {validation: 0, test: 0}
 
 graph:
-  worked: # a branch for comparison: one sample, which must also keep its working, true equations and its unit
+  worked: # a branch for comparison: one sample, which must also keep its reasoning, true equations and its unit
     op: self_first
     from: source
     preset: worked

@@ -2,8 +2,8 @@
 # yaml-language-server: $schema=refinery.schema.json
 #
 # The data half of RAFT (arXiv:2606.00147), Eqs 1 to 4, without training: the model answers each question again in the
-# light of the reference, a cosine of 0.8 keeps what means the same, and a judged merge takes facts from the reference
-# and manner from the rewrite. Rows that fail anywhere keep their reference, so no row is lost. A cosine misses a
+# light of the reference, a cosine of 0.8 keeps what stays on topic, and a judged merge takes facts from the reference
+# and style from the rewrite. Rows that fail anywhere keep their reference, so no row is lost. A cosine misses a
 # changed fact, so a last step, which the paper does not have, checks the fused text.
 # For a file of your own, `refinery refine FILE --model MODEL` writes a spec.
 #

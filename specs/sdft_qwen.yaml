@@ -1,7 +1,7 @@
 # Run: refinery run specs/sdft_qwen.yaml
 # yaml-language-server: $schema=refinery.schema.json
 # SDFT (arXiv 2601.19897) with the settings of its released code, on your rows and the paper's 7B model. An answer is the
-# demonstration, so it should have its working; specs/sdft_demonstrations.yaml writes that for bare answers.
+# demonstration, so it should show its reasoning; specs/sdft_demonstrations.yaml writes that for bare answers.
 # Your rows: DATA=mine.jsonl refinery run specs/sdft_qwen.yaml
 # Hardware: one GPU of 180 GB, or 4 GPUs of 80 GB.
 name: sdft_qwen

@@ -81,7 +81,7 @@ Clean = Annotated[
     bool | None,
     typer.Option(
         "--clean/--no-clean",
-        help="Whether all faults of the training rows are cured, or none. Default: copies and test prompts.",
+        help="Apply every fix to the training rows, or none. Default: remove duplicates and leaked test prompts.",
         show_default=False,
     ),
 ]

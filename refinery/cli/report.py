@@ -98,9 +98,10 @@ def card(
     if not out and not folder.is_dir():
         raise UserError(f"card: the weights are not at {folder} any more; --out FILE writes the card elsewhere")
     path = out or folder / "README.md"
-    if path.exists() and not any(mark in path.read_text("utf-8", "replace") for mark in (MARK, *TEMPLATES)):
+    marks = (MARK, *TEMPLATES)
+    if path.exists() and not any(mark in path.read_text("utf-8", "replace") for mark in marks):
         raise UserError(f"card: {path} is somebody's own; --out FILE writes another")
     write_output(path, model_card(data, chosen, row, license_ or None))
     echo(f"wrote {path}")
     if push:
-        echo(f"uploaded to {upload(folder, push, private=not public, kind='model', card=out)}")
+        echo(f"uploaded to {upload(folder, push, private=not public, kind='model', card=out, marks=marks)}")

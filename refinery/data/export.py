@@ -273,9 +273,18 @@ def _write_folder(
     write_output(to / "README.md", card(info, counts, columns, to), force=force, keep_in=outside)
 
 
-def push(folder: Path, repo: str, *, private: bool, kind: str = "dataset", card: Path | None = None) -> str:
+def push(
+    folder: Path,
+    repo: str,
+    *,
+    private: bool,
+    kind: str = "dataset",
+    card: Path | None = None,
+    marks: Sequence[str] = (MARK,),
+) -> str:
     """Upload a folder to the hub as a data set or a "model", with `card` as its README.md if given; return its URL.
-    Raises UserError if the hub refuses it, or if a `private` upload would go to an existing public repository."""
+    Raises UserError if the hub refuses it, if a `private` upload would go to an existing public repository, or if the
+    repository has a card with none of the `marks` of a generated one."""
     with needed_by("pushing"):
         from huggingface_hub import HfApi
         from huggingface_hub.errors import HfHubHTTPError, HFValidationError
@@ -283,9 +292,18 @@ def push(folder: Path, repo: str, *, private: bool, kind: str = "dataset", card:
     try:
         address = api.create_repo(repo, repo_type=kind, private=private, exist_ok=True)
         # the address has the owner, which `repo` may lack; `private` has no effect on a repository that exists
-        if private and api.repo_info(address.repo_id, repo_type=kind).private is False:
+        there = api.repo_info(address.repo_id, repo_type=kind)
+        if private and there.private is False:
             cure = "ask for a public upload (--public), or name another repository"
             raise UserError(f"{address.repo_id} exists and is public, so nothing was uploaded; {cure}")
+        if any(file.rfilename == "README.md" for file in there.siblings or ()):
+            with TemporaryDirectory() as temporary:
+                text = _text(
+                    Path(api.hf_hub_download(address.repo_id, "README.md", repo_type=kind, local_dir=temporary))
+                )
+            if _has_own_words(text, marks):
+                cure = "rename it there, or name another repository"
+                raise UserError(f"{address.repo_id} has somebody's own README.md, so nothing was uploaded; {cure}")
         target: dict[str, Any] = {"repo_id": address.repo_id, "repo_type": kind, "commit_message": "Upload by Refinery"}
         ignored = [f"*{RECORDS}/*", *(["README.md"] if card else [])]
         api.upload_folder(folder_path=folder, ignore_patterns=ignored, **target)
@@ -296,3 +314,9 @@ def push(folder: Path, repo: str, *, private: bool, kind: str = "dataset", card:
         cure = "; log in with a token that may write there: `hf auth login`, or HF_TOKEN" if refused else ""
         raise UserError(f"the hub refused {repo} ({one_line(error) or type(error).__name__}){cure}") from None
     return str(address)
+
+
+def _has_own_words(card: str, marks: Sequence[str]) -> bool:
+    """The hub's form for a new repository writes a card with nothing but front matter."""
+    body = re.sub(r"\A---\s.*?^---", "", card, flags=re.DOTALL | re.MULTILINE)
+    return bool(body.strip()) and not any(mark in card for mark in marks)

@@ -103,7 +103,7 @@ class Params(TableParams):
     in four get only the start of their answer, marked as unfinished: up to the word after the first that sets it apart
     from the other answers. auto: 60 for an English FAQ, else 0."""
     samples: int = Field(16, ge=1, le=128)
-    """Wordings that are written for each row."""
+    """Paraphrases that are written for each row."""
     prompt: Template = PROMPT
     guided: bool = auto(False)
     """Use built-in English prompts that begin the model's reply, in place of `prompt`. A small model would answer the

@@ -82,8 +82,8 @@ def init(
     the task before each prompt, and `system` is a system prompt. `rewrite`: whether the model rewords the answers; by
     default where a rule or a judge verifies that. `judge` grades prose: a local model, or with `judge_url` a name at an
     OpenAI-compatible server. `overrides`: as `--set`; settings are chosen with them. `baseline`: whether plain SFT is
-    trained too. `clean`: whether all faults of the training rows are cured, or none; by default copies and
-    test prompts.
+    trained too. `clean`: whether every fix is applied to the training rows, or none; by default duplicates and
+    leaked test prompts are removed.
     `aim`: knowledge, manner, scope or task, if not to be detected. `writer`, `writer_url`: as for the judge, a model
     that rewords questions and answers in place of `model`. `purpose`: what the answers are rewritten for, as in
     `refinery.refine`. `methods`: names to compare with plain SFT in place of the recipe, as ROWS_methods.yaml. `seeds`:

@@ -74,7 +74,7 @@ class SelectSpec(Section):
     items that the final test does not use, as with `keep`; a gain counts as 0. It does not apply to tuned
     settings. auto is 0.5 if there are general benchmarks, unless `keep` or `within` is set."""
     tie_rows: NonNegativeInt = 1
-    """With `weigh`: a lead of this many validation rows is taken for chance, and only the rest of a lead counts. Among
+    """With `weigh`: a lead of this many validation rows is treated as noise, and only the rest of a lead counts. Among
     six rows, one is otherwise worth 17 points. It does not apply to a loss."""
     max_drift: PositiveFloat | None = auto(None)
     """With `weigh`: if one candidate's drift ended within this and every other's above it, and none of those has a

@@ -23,7 +23,7 @@ graph:
     max_tokens: 96
   close: {op: semantic_filter, from: rewritten, min_cosine: 0.8} # Eqs 2 and 3
   agrees: {op: check_answer, from: close, kind: last_word} # a cosine does not see a wrong word
-  fused: # Eq 4: the reference's facts in the model's manner
+  fused: # Eq 4: the reference's facts in the model's style
     op: fuse
     from: agrees
     preset: raft

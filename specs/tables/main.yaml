@@ -1,7 +1,7 @@
 # Run: refinery run specs/tables/main.yaml
 # yaml-language-server: $schema=../refinery.schema.json
 #
-# The main table: plain fine-tuning, refined data, the two-phase cure, self-distillation as printed and as released, and
+# The main table: plain fine-tuning, refined data, the two-phase repair, self-distillation as printed and as released, and
 # RAFT, each tuned on the same grid. `python -m tests.bench.lab_tables main` runs it on three domains in pieces.
 name: table_main
 seed: 0
@@ -26,7 +26,7 @@ graph:
     max_tokens: 96
   close: {op: semantic_filter, from: rewritten, min_cosine: 0.8} # Eqs 2 and 3
   agrees: {op: check_answer, from: close, kind: last_word} # a cosine does not see a wrong word
-  fused: # Eq 4: the reference's facts in the model's manner
+  fused: # Eq 4: the reference's facts in the model's style
     op: fuse
     from: agrees
     preset: raft

@@ -1,8 +1,8 @@
 # Run: refinery run specs/tables/working.yaml
 # yaml-language-server: $schema=../refinery.schema.json
 #
-# A model that shows its working, trained on bare answers (SDFT, arXiv:2601.19897, section 5): the lab's base adds digit
-# by digit and is nearly always right; the rows hold results alone. Does it keep its working, its length and its
+# A model that shows its reasoning, trained on bare answers (SDFT, arXiv:2601.19897, section 5): the lab's base adds digit
+# by digit and is nearly always right; the rows hold results alone. Does it keep its reasoning, its length and its
 # accuracy? `greedy` is one answer an item; `sampled` is sixteen at temperature 1 and top_p 0.95, for pass@k.
 # `python -m tests.bench.lab_tables working` runs it in pieces.
 #

@@ -3,6 +3,7 @@
 import json
 from base64 import b64decode
 from collections.abc import Iterator
+from contextlib import nullcontext
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
@@ -64,9 +65,21 @@ class Hub(BaseHTTPRequestHandler):
     files: ClassVar[dict[str, str]] = {}
     asked: ClassVar[list[tuple[str, Any]]] = []
     private = True
+    card = ""
 
     def do_GET(self) -> None:
-        self.reply({"id": "org/mine", "sha": "0" * 40, "siblings": [], "private": self.private})
+        if self.path.endswith("/README.md"):
+            self.do_HEAD()
+            self.wfile.write(self.card.encode())
+            return
+        siblings = [{"rfilename": "README.md"}] if self.card else []
+        self.reply({"id": "org/mine", "sha": "0" * 40, "siblings": siblings, "private": self.private})
+
+    def do_HEAD(self) -> None:
+        self.send_response(200)
+        for name, value in {"ETag": '"1"', "X-Repo-Commit": "0" * 40, "Content-Length": len(self.card)}.items():
+            self.send_header(name, str(value))
+        self.end_headers()
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
@@ -121,6 +134,18 @@ def test_a_card_written_elsewhere_is_the_one_uploaded(tmp_path: Path, hub: str) 
         (tmp_path / name).write_text(text)
     push(folder, "org/mine", private=True, kind="model", card=tmp_path / "card.md")
     assert {name: b64decode(text) for name, text in Hub.files.items()} == {"README.md": b"new", "config.json": b"{}"}
+
+
+@pytest.mark.parametrize(
+    ("card", "is_replaced"),
+    [("---\nlicense: mit\n---\nOur model.", False), ("---\nlicense: mit\n---\n", True), ("<!-- ours -->\nOld.", True)],
+)
+def test_a_card_that_somebody_wrote_on_the_hub_stays(tmp_path, hub, monkeypatch, card, is_replaced) -> None:
+    (tmp_path / "README.md").write_text("a card")
+    monkeypatch.setattr(Hub, "card", card)
+    with nullcontext() if is_replaced else pytest.raises(UserError, match="somebody's own README"):
+        push(tmp_path, "org/mine", private=True, kind="model", marks=["<!-- ours -->"])
+    assert bool(Hub.files) == is_replaced
 
 
 def test_a_private_upload_never_goes_to_a_public_repository(tmp_path: Path, hub: str, monkeypatch: Any) -> None:

@@ -178,7 +178,7 @@ def _presets(addition: Operation | Method) -> list[str]:
     lines = []
     for name, values in presets.items():
         words = [
-            f"its own {key}" if len(text := yaml_words(each)) > LONG or "\n" in text else f"{key} {text}"
+            f"its own {key}" if len(text := yaml_words(each)) > LONG or "\n" in text else f"{key} {text or 'null'}"
             for key, each in values.items()
         ]
         lines.append(f"- `{name}`: {safe(', '.join(words)) or 'the defaults'}")

@@ -322,7 +322,7 @@ def describe_questions(written: QuestionsFile) -> list[str]:
     doubts = {"answered differently by two passages, and left out": sure}
     doubts["perhaps answered differently, and kept"] = len(written.conflicts) - sure
     lines = [
-        f"wrote {written.path}: {len(written.pairs):,} pairs ({kinds}), in {written.rows:,} wordings",
+        f"wrote {written.path}: {len(written.pairs):,} pairs ({kinds}), in {written.rows:,} rows with paraphrases",
         f"reached: {passages:,} of {written.passages:,} passages, {sentences:,} of {written.sentences:,} sentences",
         *[f"left out: {reasons}"] * bool(reasons),
         *(f"questions that are {what}: {count:,}" for what, count in doubts.items() if count),
