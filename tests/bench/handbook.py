@@ -153,7 +153,8 @@ def find_sentence(row):
 
 
 def is_covered(row, pairs):
-    resting = (pair for pair in pairs if find_sentence(row) in pair["support"].split("\n"))
+    sentence = find_sentence(row)
+    resting = (pair for pair in pairs if sentence in pair["support"].split("\n"))
     return any(states_facts(f"{pair['question']} {pair['answer']}", row) for pair in resting)
 
 
