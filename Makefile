@@ -5,7 +5,7 @@ NEWEST ?= torch transformers trl peft accelerate lm-eval sentence-transformers
 NEWEST_TESTS ?= tests/families tests/trainers tests/models tests/evals tests/gpu
 export PYTHONDONTWRITEBYTECODE =# with bytecode kept, the commands that tests start begin sooner
 
-.PHONY: demo test test-slow test-zero test-trackers test-vllm test-newest data lint generate site bench clean
+.PHONY: demo test test-slow test-long test-zero test-trackers test-vllm test-newest data lint generate site bench clean
 
 demo: .venv/demo
 	$(BIN)/refinery init specs/lab_clinic.jsonl --model lab --answer-column remedy --to runs
@@ -19,7 +19,10 @@ test: .venv/ready
 	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m "not slow" --numprocesses 2 --dist loadfile
 
 test-slow: .venv/ready  # three processes for two cores: many of these tests wait
-	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m slow -o timeout=1800 --numprocesses 3 --dist loadfile --no-loadscope-reorder
+	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m "slow and not long" -o timeout=1800 --numprocesses 3 --dist loadfile --no-loadscope-reorder
+
+test-long: .venv/ready
+	OMP_NUM_THREADS=1 $(BIN)/python -m pytest -m long -o timeout=1800 --numprocesses 2 --dist loadfile --no-loadscope-reorder
 
 test-zero: .venv/zero
 	OMP_NUM_THREADS=1 DS_ACCELERATOR=cpu PYTHONPATH=.venv/zero $(BIN)/python -m pytest tests/trainers/test_split_weights.py -k "died and not 0-"

@@ -19,17 +19,18 @@ from refinery.data.public import publishers
 from refinery.store.database import ENGINE, Database
 from reports.charts import svg
 from tests import skips
+from tests.long import LONG
 
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:  # as a shell starts what runs in the background
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 MEMORY, ROOM = "/dev/shm", 8e9
 LONGEST = """
-    gpu/test_stand_in families/test_table recipe/test_whole_runs
-    graph/test_reuse graph/test_faults trainers/test_kills cluster/test_cluster specs/test_smollm2 graph/test_kill
-    cli/test_several_processes specs/test_alpaca cluster/test_bucket specs/test_specs evals/benchmarks/test_exact
-    evals/test_harness cluster/test_evaluations specs/test_reinforcement trainers/test_attribution
-    trainers/test_rewriting trainers/test_weight_methods trainers/test_split_weights
+    gpu/test_stand_in recipe/test_whole_runs families/test_table graph/test_faults trainers/test_kills
+    graph/test_reuse specs/test_smollm2 evals/benchmarks/test_exact specs/test_specs graph/test_kill skills/test_runs
+    pipeline/test_delivery recipe/test_methods cli/test_several_processes cluster/test_cluster cluster/test_evaluations
+    trainers/test_weight_methods test_notebook recipe/test_aims trainers/test_attribution trainers/test_rewriting
+    trainers/test_split_weights trainers/test_delivered test_plugins store/test_released
 """.split()
 """The second tier's longest files. A worker takes whole files, so that it sets up their fixtures once."""
 WITH_CHARTS = ("tests/reports/", "tests/test_old_", "tests/recipe/test_whole_runs.py", "tests/specs/test_smollm2.py")
@@ -65,6 +66,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if "small_vllm" in getattr(item, "fixturenames", ()):
             item.add_marker("vllm")
+        if item.nodeid.startswith(LONG):
+            item.add_marker("long")
     places = {Path(__file__).parent / f"{name}.py": place for place, name in enumerate(LONGEST)}
     items.sort(key=lambda item: places.get(item.path, len(places)))
 

@@ -14,6 +14,7 @@ import pytest
 from refinery.checks import LIBRARIES
 from refinery.data.public.samples import SAMPLES
 from refinery.versions import DISTRIBUTION, EXTRAS, versions
+from tests.long import LONG
 
 ROOT = Path(__file__).parent.parent
 PACKAGES = ("refinery", "trainers", "evals", "reports")
@@ -144,6 +145,12 @@ def test_every_file_that_a_text_names_is_there() -> None:
         if not (ROOT / name).exists() and name.removeprefix("specs/") not in SAMPLES
     ]
     assert not gone, "\n".join(gone)
+
+
+def test_the_third_tier_names_tests_that_exist() -> None:
+    for entry in LONG:
+        file, _, name = entry.partition("[")[0].partition("::")
+        assert f"def {name}" in (ROOT / file).read_text("utf-8"), entry
 
 
 def test_help_and_validate_import_nothing_heavy() -> None:

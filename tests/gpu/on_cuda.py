@@ -35,7 +35,15 @@ from trainers.watch import loop
 
 SMALL, LARGE = "Qwen/Qwen2.5-1.5B-Instruct", "Qwen/Qwen2.5-7B-Instruct"
 FEW_ITEMS = ["evaluate.limit=2", "evaluate.max_tokens=4", "evaluate.general=[lab_choice]"]
-TWO_STEPS = ["train.defaults.max_steps=2", "train.defaults.batch_size=4"]
+UNSTEERED = {"learning_rate": 1e-4, "drift_prompts": None}
+"""Trials of the rate and readings of the drift take the stand-in a minute each time, so few tests have them."""
+FIXED_RATE = "train.defaults.learning_rate=1e-4"
+TWO_STEPS = [
+    "train.defaults.max_steps=2",
+    "train.defaults.batch_size=4",
+    "train.defaults.drift_prompts=null",
+    FIXED_RATE,
+]
 
 
 class Twin:
@@ -146,7 +154,7 @@ def test_the_notebook_on_a_t4(model: str, bits: int | None, monkeypatch: pytest.
 
 def test_repair_on_24_gigabytes(twin: Twin) -> None:
     twin.scale_card(SMALL, 24)
-    overrides = [*SHORT_RECIPE, "graph.tuned_answers.max_tokens=4", "evaluate.limit=8"]
+    overrides = [*SHORT_RECIPE, "graph.tuned_answers.max_tokens=4", "evaluate.limit=8", FIXED_RATE]
     given = ["--base", twin.path, "--rows", "rows.jsonl", "--answers", "labels"]
     assert_finished_as_planned(refinery("repair", twin.other, *given, overrides=overrides))
     assert Path("runs/other-repaired/model/config.json").exists()
@@ -165,7 +173,7 @@ def job_on(twin: Twin, method: str, repeats: int, out: str = "out", **params: An
     question, answer = "What is 3 plus 4? " * repeats, "It is 7. " * repeats
     prompts = ([{"role": "user", "content": f"{question}{n}"}] for n in range(4))
     rows = [Example(str(n), prompt, answer, answer, meta={"rejected": "No."}) for n, prompt in enumerate(prompts)]
-    settings = module(METHODS, method).Params(batch_size=4, max_steps=2, **params)
+    settings = module(METHODS, method).Params(batch_size=4, max_steps=2, **UNSTEERED | params)
     return TrainJob(method, method, settings, 0, twin.path, rows, "rows", Path(out), "twin")
 
 

@@ -297,7 +297,7 @@ def test_served(folder: Path, url: str, monkeypatch) -> None:
     document["graph"]["joined"]["from"] = "graded"
     path.write_text(json.dumps(document), "utf-8")
     store = Store(folder / "served.duckdb")
-    results = run_graph(load_spec(path), store)
+    results = run_graph(load_spec(path, ["source.limit=4"]), store)
     graded = _outcomes(store, "graded")
     assert results["close"].rows == len(graded) > 0
     for outcome in graded:
