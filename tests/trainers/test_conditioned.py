@@ -254,6 +254,8 @@ def test_accumulation_changes_nothing(
 ) -> None:
     """1x4, 2x2 and 4x1: the same weights."""
     recorded(monkeypatch)
+    begin = torch.optim.AdamW.__init__  # at the usual epsilon, a gradient that is only rounding makes a whole step
+    monkeypatch.setattr(torch.optim.AdamW, "__init__", lambda *given, **keys: begin(*given, **keys | {"eps": 1e-6}))
     one = {**SHORT, **params, "learning_rate": 1e-3, "batch_size": 4}
     folders = [train(job(method, **one, micro_batch_size=micro)) for micro in (4, 2, 1)]
     assert len(set(folders)) == 3
