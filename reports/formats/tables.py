@@ -26,32 +26,6 @@ NUMBERS = (
 """The columns of numbers.csv: one row per estimate, as unrounded fractions. `detectable`: the smallest true difference
 detected at the 5% level with 80% power; `p_worse`: one-sided p for a loss of the margin or more."""
 
-EXPORTED_TITLES = {
-    "MDE, points": "Would find, points",
-    "Time per run": "Time of one training",
-    "KL, nats per token": "KL, nats a token",
-    "entropy of the next token, last": "entropy of the next word, last",
-    "Format of generated answers": "The form of written answers",
-    "Defects in free writing": "What is broken in free writing",
-    "Calibration on multiple choice": "Sureness of choices",
-    "Most harmful rows": "Which rows cost what",
-    "Exact tests of single training runs (McNemar)": "Exact tests of single trainings (McNemar)",
-    "Training runs": "Trainings",
-    "Teacher check": "What the teachers knew",
-    "Cosines at the filter": "Cosines at the gate",
-    "Continual learning by method": "Continual learning in one line a method",
-    "Drift from the base model": "How far they moved",
-    "How close each response stays to its reference": "How close each refined answer stays to its raw answer",
-    "Length of references and responses": "Length of raw and refined answers",
-    "References against responses": "Raw against refined",
-    "References, first": "Raw, first",
-    "Responses, first": "Refined, first",
-    "References": "Raw",
-    "Responses": "Refined",
-}
-"""Maps the title of a column, table or section, or its first words, to its name in CSV and JSON. Programs read those
-names, so they stay when the page is reworded."""
-
 
 @dataclass(frozen=True)
 class Named:
@@ -67,8 +41,8 @@ class Named:
 def tables(blocks: Sequence[Block]) -> list[Named]:
     """Return every non-empty table in order, including those in figures and collapsed details."""
     found: dict[str, Named] = {}
-    for heading, near, table in _walk(blocks, "", ""):
-        section, title = _export_title(heading), _export_title(table.caption or near)
+    for section, near, table in _walk(blocks, "", ""):
+        title = table.caption or near
         name = table.name or "-".join(filter(None, (slug(section), slug(title) if title != section else "")))
         if len(name) > LONGEST:  # the caption is a sentence: use the section and a number
             name = numbered(slug(section)[: LONGEST - 3], found, 1)
@@ -173,12 +147,7 @@ def _effects(comparison: Comparison) -> Iterator[tuple[str, str, str, Line]]:
 
 
 def _column_names(table: Table) -> list[str]:
-    return [_export_title(column.title) for column in table.columns]
-
-
-def _export_title(title: str) -> str:
-    start = next((start for start in EXPORTED_TITLES if f"{title} ".startswith(f"{start} ")), None)
-    return title if start is None else EXPORTED_TITLES[start] + title.removeprefix(start)
+    return [column.title for column in table.columns]
 
 
 def _text(cell: Text) -> str:

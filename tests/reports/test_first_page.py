@@ -263,10 +263,10 @@ def test_strip_chat_template_keeps_the_users_words():
     assert strip_chat_template(prompts[0], prompts[:1]) == prompts[0], "one prompt does not show what is markup"
 
 
-def test_reworded_titles_keep_their_names_in_csv(data):
+def test_csv_files_and_columns_have_the_names_on_the_page(data):
     files = tables.csv_files(report.render(data), [data])
-    assert "Would find, points" in files["forgetting-per-benchmark-how-sure-this-is.csv"].splitlines()[0]
-    assert {"how-they-answered-sureness-of-choices.csv", "raw-against-refined-cosines-at-the-gate-close.csv"} < {*files}
+    assert "MDE, points" in files["forgetting-per-benchmark-how-sure-this-is.csv"].splitlines()[0]
+    assert "how-they-answered-calibration-on-multiple-choice.csv" in files
 
 
 A4 = {"paperWidth": 8.27, "paperHeight": 11.69}

@@ -372,7 +372,7 @@ def test_sections_are_files_in_the_order_of_the_spec(toy: SimpleNamespace, data:
 @pytest.mark.parametrize("name", ["raft", "raft_with_replay", "raft_" + "x" * 25])
 def test_the_means_fit_80_columns_without_breaking_an_interval(data: Any, name: str) -> None:
     methods = {key: method for key, method in data.comparison.methods.items() if key != "raft"}
-    methods[name] = replace(data.comparison.methods["raft"], name=name)
+    methods[name] = replace(data.comparison.methods["raft"], second=name)
     lines = terminal.text([summary.tabulate_means(replace(data.comparison, methods=methods))]).splitlines()
     rows = [line for line in lines if "%" in line]
     assert len(rows) == 4 and max(map(len, lines)) <= 80 and "85.8% [77." in rows[1]
