@@ -292,7 +292,7 @@ def push(
     try:
         address = api.create_repo(repo, repo_type=kind, private=private, exist_ok=True)
         # the address has the owner, which `repo` may lack; `private` has no effect on a repository that exists
-        there = api.repo_info(address.repo_id, repo_type=kind)
+        there: Any = api.repo_info(address.repo_id, repo_type=kind)
         if private and there.private is False:
             cure = "ask for a public upload (--public), or name another repository"
             raise UserError(f"{address.repo_id} exists and is public, so nothing was uploaded; {cure}")
