@@ -14,6 +14,7 @@ from compression import zstd
 from pathlib import Path
 from typing import Any
 
+import duckdb
 import pytest
 
 from refinery.data import sql, tables
@@ -257,6 +258,18 @@ def test_separators_in_a_column_name_and_in_code_are_text(tmp_path: Path, separa
     with (tmp_path / "rows.csv").open("w", newline="") as file:
         csv.writer(file, delimiter=separator).writerows([rows[0].keys(), *(row.values() for row in rows)])
     assert [raw.values for raw in read_path(tmp_path / "rows.csv")] == rows
+
+
+def test_an_unclear_separator_can_be_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(*_):
+        raise duckdb.InvalidInputException
+
+    monkeypatch.setattr(duckdb.DuckDBPyConnection, "execute", fail)
+    (path := tmp_path / "a.csv").write_text("question;answer\nq;a\n")
+    with pytest.raises(UserError, match=r"a\.csv: its separator is unclear.*sep=;"):
+        read(path)
+    path.write_text("sep=;\nquestion;answer\nq;a\n")
+    assert read(path) == [{"question": "q", "answer": "a"}]
 
 
 def test_a_second_header_may_have_another_order(tmp_path: Path) -> None:

@@ -48,7 +48,7 @@ Syntax = Literal["parquet", "workbook", "delimited", "paragraphs", "yaml", "json
 
 def names_rows(text: str) -> bool:
     """Whether a string has the extension of a data file."""
-    return _suffix(Path(text)) in SUFFIXES
+    return find_suffix(Path(text)) in SUFFIXES
 
 
 def read_path(path: Path, layout: Layout = "auto", passage_words: int = documents.PASSAGE_WORDS) -> Iterator[Raw]:
@@ -224,7 +224,7 @@ def absent(path: Path, spec: Path | None = None) -> str | None:
     return f"there is no file {path}{did_you_mean(path.name, beside)} (seen from the current folder)"
 
 
-def _suffix(path: Path) -> str:
+def find_suffix(path: Path) -> str:
     """Return the file extension, ignoring a compression suffix."""
     name = path.name.lower()
     return Path(name.removesuffix(next((each for each in PACKED if name.endswith(each)), ""))).suffix
@@ -245,7 +245,7 @@ def kind(path: Path) -> str:
 
 def detect_syntax(content: Content, layout: Layout = "auto") -> Syntax:
     """Raises UserError if the file's format is not supported."""
-    path, head, suffix = content.path, content.head, _suffix(content.path)
+    path, head, suffix = content.path, content.head, find_suffix(content.path)
     if head.startswith(b"PAR1"):
         return "parquet"
     if head.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")) and (suffix in SHEETS or b"xl/" in head):
@@ -267,10 +267,6 @@ def detect_syntax(content: Content, layout: Layout = "auto") -> Syntax:
     return "delimited"
 
 
-def suggest_separator(path: Path) -> str:
-    return "\t" if _suffix(path) in (".tsv", ".tab") else ","
-
-
 def opened(path: Path, layout: Layout = "auto") -> Opened:
     """Open one data file. Raises UserError if its format is not supported."""
     content = look(path)
@@ -280,8 +276,7 @@ def opened(path: Path, layout: Layout = "auto") -> Opened:
         case "workbook":
             return Opened("table", tables.sheet(path, has_header=layout == "auto"))
         case "delimited":
-            read = tables.separated if layout == "auto" else tables.read_headerless
-            return Opened("table", read(content, suggest_separator(path)))
+            return Opened("table", tables.separated(content, has_header=layout == "auto"))
         case "paragraphs":
             return Opened("table", _read_paragraphs(path))
         case "yaml":

@@ -14,6 +14,7 @@ from io import StringIO
 from itertools import chain, islice
 from pathlib import Path
 from statistics import mode
+from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
 from refinery.data import Raw, limits
@@ -22,10 +23,9 @@ from refinery.data.content import HEAD, Content
 from refinery.data.formats.number_formats import show_plain
 from refinery.errors import UserError, one_line
 
-SEPARATORS = ",;\t|"
-ANY_SEPARATOR = re.compile(f"[{SEPARATORS}]")
+ANY_SEPARATOR = re.compile("[,;\t|]")
 LOOKED_AT = 100
-"""Rows sampled to detect the separator and the header."""
+"""Rows sampled to find the header."""
 MOST = limits.ROW_BYTES
 """Maximum characters per cell, so that an unclosed quote does not pull the whole file into memory."""
 LONG_LINE = "\ud800\n"
@@ -66,25 +66,20 @@ class Records(NamedTuple):
         yield from ((record, None) for record in taken)
 
 
-def separated(content: Content, usual: str) -> Iterator[Raw]:
-    """Yield the rows of a delimited file, every value as text. `usual`: the separator its name suggests."""
-    yield from open_delimited(content, usual)[0].read_rows()
+def separated(content: Content, *, has_header: bool = True) -> Iterator[Raw]:
+    """Yield the rows of a delimited file, every value as text."""
+    yield from open_delimited(content, has_header=has_header)[0].read_rows()
 
 
-def read_headerless(content: Content, usual: str) -> Iterator[Raw]:
-    """Like `separated`, for a file whose first line is a row. It is as wide as most of its first rows."""
-    yield from open_delimited(content, usual, has_header=False)[0].read_rows()
-
-
-def open_delimited(content: Content, usual: str, *, has_header: bool = True) -> tuple[Records, str]:
-    """Return the records and the separator."""
+def open_delimited(content: Content, *, has_header: bool = True) -> tuple[Records, str]:
+    """Return the records and the separator. A table without a header is as wide as most of its first rows."""
     where = f"{content.path}:"
     if has_header:
-        separator, above, header = _layout(content, usual)
+        separator, above, header = _layout(content)
         spaced = len(header) > 1 and all(name.startswith(" ") for name in header[1:])
         return Records(_read_records(content, separator, len(header), spaced), above, where), separator
     text = content.head.decode(content.encoding, "replace").removeprefix("\ufeff")
-    separator = _find_separator(text, usual)
+    separator = _find_separator(text, content.path)
     width = mode([len(row) for row in _sample(text, separator) if len(row) > 1 and any(row)] or [1])
     records = _read_records(content, separator, width, False)
     joined = ((line, cells and _join_single_quoted(cells, separator, width), how) for line, cells, how in records)
@@ -111,7 +106,7 @@ def _join_single_quoted(cells: list[str], separator: str, width: int) -> list[st
 
 def is_table(content: Content) -> bool:
     """Whether a text has a separator and a row as wide as its header (prose has commas too)."""
-    separator, above, header = _layout(content, ",")
+    separator, above, header = _layout(content)
     rows = _sample(content.head.decode(content.encoding, "replace"), separator)[above + 1 :]
     return len(header) > 1 and (not rows or any(len(row) == len(header) for row in rows))
 
@@ -206,29 +201,35 @@ def _cell(value: Any) -> str:
     return str(value)
 
 
-def _layout(content: Content, usual: str) -> tuple[str, int, list[str]]:
+def _layout(content: Content) -> tuple[str, int, list[str]]:
     """(separator, records above the header, header)."""
     text = content.head.decode(content.encoding, "replace").removeprefix("\ufeff")
     hint = re.match(r"sep=(.)\r?\n", text)  # for Excel
-    separator = hint[1] if hint else _find_separator(text, usual)
+    separator = hint[1] if hint else _find_separator(text, content.path)
     rows = _sample(text, separator)[bool(hint) :]
     above = _header(rows)
     return separator, above + bool(hint), rows[above] if rows else []
 
 
-def _find_separator(text: str, usual: str) -> str:
-    """Only a separator that the header has can be the table's: answers hold all of them as text."""
-    lines = [line for line in text.splitlines()[:LOOKED_AT] if ANY_SEPARATOR.search(line)]
-    headers = (at for at, line in enumerate(lines) if is_header(ANY_SEPARATOR.split(line.replace('"', ""))))
-    table = lines[next(headers, 0) :]
-    possible = [each for each in usual + SEPARATORS if table and each in table[0]]
-    sample = "\n".join(table).replace("'", "")  # the sniffer takes apostrophes for quotes
-    sniffer = csv.Sniffer()
-    sniffer.preferred = list("\t;|,")  # a comma in every row is likeliest to be text
-    try:
-        return sniffer.sniff(sample, "".join(possible)).delimiter
-    except csv.Error:  # one column, or rows of uneven width
-        return possible[0] if possible else usual
+def _find_separator(text: str, path: Path) -> str:
+    import duckdb
+
+    with TemporaryDirectory() as folder, duckdb.connect() as connection:
+        sample = Path(folder, "sample.csv")
+        sample.write_text("\n".join(_drop_title(text.splitlines())) + "\n", "utf-8")
+        query = "SELECT Delimiter FROM sniff_csv(?, ignore_errors = true, all_varchar = true)"
+        try:
+            return str(connection.execute(query, [str(sample)]).fetchall()[0][0])
+        except duckdb.Error:
+            raise UserError(f"{path}: its separator is unclear; name it in a first line such as sep=;") from None
+
+
+def _drop_title(lines: list[str]) -> list[str]:
+    """Return the lines from the first one with known column names on; all, if none has any."""
+    for at, line in enumerate(lines[:LOOKED_AT]):
+        if is_header(ANY_SEPARATOR.split(line.replace('"', ""))):
+            return lines[at:]
+    return lines
 
 
 def _sample(text: str, separator: str) -> list[list[str]]:

@@ -78,6 +78,7 @@ CASES = {
         [None, "b", None, "c"],
         JOINED,
     ),
+    "second column": (".tsv", "question«→\trefined_answer»\nq«→\tb»\n", ["b"], {"answer": "{{ question }}!"}),
     "comments": (".yaml", '# tides\n- question: q  # why\n  answer: «a→"no: #"»  # so\n  n: 1.10\n', ["no: #"]),
     "block": (
         ".yaml",

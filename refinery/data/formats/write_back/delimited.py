@@ -49,8 +49,10 @@ def index_columns(raw: Raw, cells: Sequence[str]) -> dict[str, int]:
 
 
 def write_delimited(content: Content, editor: Editor, to: Path) -> list[str]:
-    usual, has_header = files.suggest_separator(content.path), editor.source.layout == "auto"
-    table, separator = tables.open_delimited(content, usual, has_header=has_header)
+    table, separator = tables.open_delimited(content, has_header=editor.source.layout == "auto")
+    is_one_column = separator.encode() not in content.head
+    if is_one_column and files.find_suffix(content.path) in (".tsv", ".tab"):  # it may gain a column
+        separator = "\t"
     guard, adds_column = Guard(), False
     with Spool() as edits:  # the header is written first, and only the last row tells whether it gains a column
         for index, ((line, cells, how), raw) in enumerate(table.pair_rows()):
