@@ -5,7 +5,7 @@ paired differences, one row per training seed, one column per test item, and bot
 and accounts for the small number of seeds. Resampling only seeds gives about 60% coverage at a nominal 95%, so it is
 not offered. The coverage of `crossed` is measured in tests/bench/results/coverage.md.
 
-    means      one estimate: Wilson, t, items in clusters; scores centred on chance
+    means      one estimate: t, items in clusters; scores centred on chance
     crossing   a difference over seeds and items
     ratios     Fieller
     paired     two models on the same items: lost and gained, McNemar, sign flips, effect sizes
@@ -18,7 +18,8 @@ not offered. The coverage of `crossed` is measured in tests/bench/results/covera
 from evals.stats.calibration import brier, ece, softmax
 from evals.stats.crossing import DRAWS, Block, Moments, crossed, moments
 from evals.stats.deciding import detectable, detectable_accuracy, detectable_by, holm, noninferiority
-from evals.stats.means import Mean, Ratio, Spread, by_cluster, centred, t_mean, too_few, wilson
+from evals.stats.means import Mean, Ratio, Spread, by_cluster, centred, t_mean, too_few
 from evals.stats.paired import Changes, changes, cohens_d, cohens_h, mcnemar, odds_ratio, sign_flip
 from evals.stats.ratios import crossed_ratio, fieller
 from evals.stats.sequences import Continual, continual, normalised
+from refinery.diagnostics import wilson

@@ -119,14 +119,6 @@ class Ratio:
     bounded: bool
 
 
-def wilson(successes: float, n: int, confidence: float = 0.95) -> tuple[float, float]:
-    """Wilson's score interval of a proportion: inside [0, 1], and with a width even at 0 or n successes."""
-    if n == 0:
-        return math.nan, math.nan
-    low, high = distributions.binomtest(round(successes), n).proportion_ci(confidence, method="wilson")
-    return float(low), float(high)
-
-
 def t_mean(values: Sequence[float] | np.ndarray, confidence: float = 0.95) -> Mean:
     """Student's interval of a mean: of one model's graded scores over items, or of paired differences over seeds.
 

@@ -17,6 +17,7 @@ from typing import Any
 import numpy as np
 
 from refinery.diagnostics._numbers import Row, missing_extra, share_row
+from refinery.diagnostics._numbers import wilson as wilson
 from refinery.diagnostics._pairs import RAW, Pairs, read_pairs
 from refinery.diagnostics._progress import listening as listening
 from refinery.diagnostics._progress import tell as tell

@@ -24,12 +24,16 @@ def row(family: str, name: str, value: float | None, n: int, interval: Interval 
     return {
         "family": family,
         "name": name,
-        "value": None if value is None or math.isnan(value) else float(value),
+        "value": _to_stored(value),
         "n": int(n),
-        "low": None if low is None else float(low),
-        "high": None if high is None else float(high),
+        "low": _to_stored(low),
+        "high": _to_stored(high),
         "detail": detail,
     }
+
+
+def _to_stored(number: float | None) -> float | None:
+    return None if number is None or math.isnan(number) else float(number)
 
 
 def mean_row(family: str, name: str, values: np.ndarray, **detail: Any) -> Row:
@@ -67,12 +71,12 @@ def t_975(df: int) -> float:
     return float(stdtrit(df, 0.975))
 
 
-def wilson(count: float, n: int) -> Interval:
-    """95% interval of a share (Wilson 1927); none for no rows. `count` may hold halves."""
+def wilson(count: float, n: int) -> tuple[float, float]:
+    """95% interval of a share (Wilson 1927); NaN for no rows. `count` may hold halves."""
     from statsmodels.stats.proportion import proportion_confint
 
     if not n:
-        return None, None
+        return math.nan, math.nan
     low, high = proportion_confint(count, n, method="wilson")
     return min(float(low), count / n), max(float(high), count / n)  # rounding leaves 1 outside
 

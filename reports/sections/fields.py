@@ -3,6 +3,7 @@
 from collections import Counter
 
 from refinery.checks.structures import compare_fields
+from refinery.diagnostics import wilson
 from refinery.models.replies import without_thinking
 from reports.blocks import Block, Cells, Heading, Mono, Table
 from reports.data import ReportData
@@ -44,7 +45,5 @@ def _tabulate_fields(data: ReportData, benchmark: str) -> Table | None:
 
 
 def _format_share(right: int, total: int) -> str:
-    from evals.stats import wilson  # scipy.stats is slow to import
-
     low, high = wilson(right, total)
     return f"{right / total:.0%} [{100 * low:.0f}, {100 * high:.0f}]"

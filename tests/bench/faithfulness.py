@@ -101,7 +101,7 @@ async def measure(name, store, journal):
 
 
 def format_share(count, n):
-    percent, low, high = (f"{100 * (each or 0):.0f}" for each in (count / n, *wilson(count, n)))
+    percent, low, high = (f"{100 * each:.0f}" for each in (count / n, *wilson(count, n)))
     return f"{percent}% [{low}, {high}] of {n}"
 
 

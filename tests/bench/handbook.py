@@ -37,7 +37,7 @@ from pathlib import Path
 
 import refinery
 from evals.compare.items import BASE
-from evals.stats.means import wilson
+from evals.stats import wilson
 from refinery.checks.faithfulness import find_support, split_statements
 from refinery.data import files
 from refinery.recipe.aims.documents import split_overrides

@@ -7,7 +7,7 @@ import json
 import re
 from pathlib import Path
 
-from evals.stats.means import wilson
+from evals.stats import wilson
 from reports.numbers import Range, score_interval
 from tests.bench.forgetting_rows import read_invented
 from tests.bench.forgetting_tables import PAGE, markdown

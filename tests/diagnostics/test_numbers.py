@@ -21,14 +21,15 @@ def test_histogram_counts_what_lies_outside_at_its_ends():
     assert made["counts"] == [2, *[0] * 9, 1, *[0] * 8, 2] and made["edges"][:2] == [0, 0.05]
 
 
-@pytest.mark.parametrize("count, n", [(0, 5), (5, 5), (1, 3), (37, 120), (499, 1000)])
+@pytest.mark.parametrize("count, n", [(0, 5), (5, 5), (1, 3), (37, 120), (499, 1000), (1, 1), (0, 10)])
 def test_wilson_equals_scipys(count, n):
-    assert wilson(count, n) == pytest.approx(binomtest(count, n).proportion_ci(method="wilson"), abs=1e-9)
+    assert wilson(count, n) == pytest.approx(binomtest(count, n).proportion_ci(method="wilson"), abs=1e-12)
+    assert wilson(count, n)[0] <= count / n <= wilson(count, n)[1]
 
 
 def test_no_rows():
-    assert wilson(0, 0) == (None, None)
-    assert share_row("f", "x", np.array([], dtype=bool))["value"] is None
+    empty = share_row("f", "x", np.array([], dtype=bool))
+    assert (empty["value"], empty["low"], empty["high"]) == (None, None, None)
     assert ratio_row("f", "x", np.array([]), np.array([]))["value"] is None
 
 

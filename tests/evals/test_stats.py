@@ -6,20 +6,10 @@ import numpy as np
 import pytest
 from scipy import stats as scipy_stats
 from statsmodels.stats.contingency_tables import mcnemar as oracle_mcnemar
-from statsmodels.stats.proportion import proportion_confint
 from statsmodels.stats.weightstats import DescrStatsW, ttost_paired
 
 from evals import stats
 from evals.stats import Block
-
-
-@pytest.mark.parametrize(("k", "n"), [(0, 10), (10, 10), (3, 17), (250, 480), (1, 1)])
-@pytest.mark.parametrize("confidence", [0.9, 0.95])
-def test_wilson_is_statsmodels(k: int, n: int, confidence: float) -> None:
-    assert stats.wilson(k, n, confidence) == pytest.approx(
-        proportion_confint(k, n, 1 - confidence, method="wilson"), abs=1e-12
-    )
-    assert stats.wilson(k, n)[0] <= k / n <= stats.wilson(k, n)[1]
 
 
 def test_t_mean_is_statsmodels() -> None:
