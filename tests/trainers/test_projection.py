@@ -1,5 +1,6 @@
 """Gradient projection, against numpy's SVD and the written-out product."""
 
+import os
 from contextlib import nullcontext
 from unittest.mock import Mock
 
@@ -18,6 +19,7 @@ from tests.trainers.test_steering import REMEDIES, UNTIL_LEARNT, WATCHED, ask, r
 from trainers.job import directory
 from trainers.methods.lwf import Params
 from trainers.sft import projection
+from trainers.sft.cached_directions import recall_directions
 from trainers.train import train
 
 LAYER = "model.layers.1.self_attn.v_proj"
@@ -108,6 +110,40 @@ def test_the_states_that_come_with_the_directions_give_the_same_divergence(job, 
         folder = train(job("lwf", max_steps=4, _out=tmp_path / str(work), _store=store, **keys))
         logged.append([row["value"] for row in store.training_metrics(folder.name) if row["name"] == "kl_loss"])
     assert logged[0][-1] > 1e-3 and logged[0] == pytest.approx(logged[1], rel=1e-2, abs=1e-5)
+
+
+@pytest.mark.slow
+def test_other_rows_take_the_directions_from_the_cache(job, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    measure = Mock(wraps=projection.measure_directions)
+    monkeypatch.setattr(projection, "measure_directions", measure)
+
+    def run(out, rows=REMEDIES, rank=4, base="weights:1"):
+        keys = {**ANCHORED, "_model": str(BASE), "_base_identity": base, "_examples": rows, "protected_rank": rank}
+        return train(job("lwf", max_steps=2, _out=tmp_path / out, **keys)), measure.call_count
+
+    (measured, _), (recalled, calls) = run("first"), run("again")
+    assert calls == 1 and gap(measured, recalled) == 0
+    assert run("rows", rows=REMEDIES[:8])[1] == 1
+    assert run("rank", rank=8)[1] == 2
+    assert run("base", base="weights:2")[1] == 3
+    assert [run(out, base="checkpoint:1")[1] for out in ("stage", "stage again")] == [4, 5]
+
+
+def test_the_cache_keeps_what_was_used_last_and_survives_damage(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    folder, measure = tmp_path / "refinery" / "directions", Mock(return_value=({"a": torch.ones(2)}, []))
+    for age, name in enumerate("abcd"):
+        recall_directions(name, measure)
+        os.utime(folder / f"{name}.pt", (age, age))
+    recall_directions("a", measure)
+    recall_directions("e", measure)
+    assert sorted(each.stem for each in folder.iterdir()) == ["a", "c", "d", "e"] and measure.call_count == 5
+    for damage in (b"", b"PK\x03\x04 torn", b"other"):
+        (folder / "a.pt").write_bytes(damage)
+        assert recall_directions("a", measure) == measure.return_value
+    monkeypatch.setenv("XDG_CACHE_HOME", str(folder / "a.pt"))  # nothing can be written
+    assert recall_directions("a", measure) == measure.return_value
 
 
 def test_an_adapter_starts_and_stays_blind_to_the_directions(model):

@@ -1,6 +1,6 @@
 """Supervised fine-tuning with a divergence from the model before training, on separate prompts."""
 
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 import torch
@@ -11,12 +11,15 @@ from refinery.anchors.divergence import weigh_tokens
 from refinery.models.local import passes
 from refinery.models.local.head import head_of
 from refinery.models.local.packing import Pair, states
+from refinery.records import digest
+from refinery.versions import versions
 from trainers import processes
 from trainers.data import order, prepare
 from trainers.job import Run, get_compute_dtype
 from trainers.losses.chunked import HeadGradient, distillation
 from trainers.losses.divergences import Divergence
 from trainers.losses.trl_divergence import distil_with_trl, takes_trl_divergence
+from trainers.sft.cached_directions import Reading, recall_directions
 from trainers.sft.projection import find_directions, project_gradients
 from trainers.sft.trainer import SupervisedTrainer, states_unpadded, supervised
 from trainers.teachers import Teacher
@@ -146,12 +149,21 @@ def lwf(run: Run) -> LwfTrainer:
 def _read_general_inputs(run: Run, pairs: list[Pair]) -> tuple[dict[str, Tensor], dict[int, Tensor]]:
     """Return the directions, and the hidden states that the same passes give, by `id` of the pair. The model is still
     the base, but only in float32 does it round as its frozen copy does."""
-    shuffled, hidden = [pairs[place] for place in order(len(pairs), len(pairs), 0)], list[Tensor]()
-    wanted = hidden if get_compute_dtype(run) == "float32" else None
-    rank, freezes = run.job.params.protected_rank, run.job.params.freeze_layers > 0
-    directions = processes.shared(lambda: find_directions(run.model, shuffled, rank, wanted, skip_frozen=freezes))
+    job, shuffled = run.job, [pairs[place] for place in order(len(pairs), len(pairs), 0)]
+
+    def measure() -> Reading:
+        hidden = list[Tensor]()
+        wanted = hidden if get_compute_dtype(run) == "float32" else None
+        freezes = job.params.freeze_layers > 0
+        return find_directions(run.model, shuffled, job.params.protected_rank, wanted, skip_frozen=freezes), hidden
+
+    settings = job.params.model_dump(mode="json", include={"protected_rank", "freeze_layers", "lora"})
+    arithmetic = [get_compute_dtype(run), str(run.model.dtype), run.model.device.type, job.fast_paths, versions()]
+    name = digest([job.base_identity, settings, arithmetic, shuffled])
+    is_by_digest = job.base_identity.startswith("weights:")  # an earlier stage, trained again, may end elsewhere
+    directions, hidden = processes.shared(partial(recall_directions, name, measure) if is_by_digest else measure)
     run.notes["protected_layers"] = len(directions)
-    return directions, dict(zip(map(id, shuffled), hidden, strict=False))
+    return directions, {id(pair): each.to(run.model.device) for pair, each in zip(shuffled, hidden, strict=False)}
 
 
 def _stored_pairs(run: Run) -> list[Pair]:

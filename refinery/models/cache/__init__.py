@@ -13,6 +13,7 @@ from dataclasses import replace
 from functools import lru_cache, partial
 from typing import Any
 
+from refinery.models.cache.shipped import load_reply, share_reply
 from refinery.models.cache.unaddressed import Unaddressed, mention_namesake
 from refinery.models.interface import (
     Counts,
@@ -73,8 +74,8 @@ def _asked(prompt: Prompt) -> dict[str, Any]:
 
 
 class CachedModel:
-    """A Model that first looks answers up in this store and its sibling stores, and writes new answers to the journal
-    as they arrive.
+    """A Model that first looks answers up in this store, its sibling stores and the user's cache of anchors, and writes
+    new answers to the journal as they arrive.
 
     Equal concurrent requests are sent once. Failures are not cached, so those requests are sent again.
     """
@@ -110,16 +111,26 @@ class CachedModel:
         if found and not _has_lost_markers(found["text"]):
             tokens = found["prompt_tokens"], found["completion_tokens"]
             return Reply(found["text"], found["finish_reason"], *tokens, cached=True)
-        return await (self.detour or self.send)(Request(prompt, sampling, sample, name))
+        request = Request(prompt, sampling, sample, name)
+        if shared := load_reply(self.identity, request):
+            self._write_reply(request, shared)
+            return shared
+        return await (self.detour or self.send)(request)
 
     async def send(self, request: Request) -> Reply:
         """Get a new answer from the model, and record it."""
         reply = await self.model.generate(request.prompt, request.sampling, request.sample)
         self.record(request, reply)
+        share_reply(self.identity, request, reply)
         return reply
 
     def record(self, request: Request, reply: Reply) -> None:
         """Write a new answer to the journal, and count its tokens."""
+        self._write_reply(request, reply)
+        self.counts.prompt_tokens += reply.prompt_tokens
+        self.counts.completion_tokens += reply.completion_tokens
+
+    def _write_reply(self, request: Request, reply: Reply) -> None:
         row = {
             "digest": request.digest,
             "model": self.identity,
@@ -132,8 +143,6 @@ class CachedModel:
             "created_at": now().isoformat(),
         }
         self.journal.append("generations", row)
-        self.counts.prompt_tokens += reply.prompt_tokens
-        self.counts.completion_tokens += reply.completion_tokens
 
     async def loglikelihood(self, messages: list[Message], continuation: str) -> Likelihood:
         check_text(continuation, *(message["content"] for message in messages))
