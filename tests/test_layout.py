@@ -128,6 +128,7 @@ def test_each_engine_is_imported_in_its_one_place() -> None:
     assert {file for file in where["duckdb"] if not file.startswith("refinery/store/")} <= {
         "refinery/data/parquet.py",
         "refinery/data/sql.py",
+        "refinery/data/tables.py",
     }
     assert all(file.startswith("evals/harness/") for file in where["lm_eval"])
 

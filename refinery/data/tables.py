@@ -149,7 +149,8 @@ def sheet(path: Path, *, has_header: bool = True) -> Iterator[Raw]:
 def load_sheet(path: Path) -> Sheet:
     import python_calamine as calamine
 
-    from refinery.data.formats.workbooks import check_workbook, show_numbers
+    from refinery.data.formats.shown_numbers import show_numbers
+    from refinery.data.formats.workbooks import check_workbook
 
     check_workbook(path)
     values, merged = {}, {}

@@ -1,4 +1,4 @@
-"""What calamine does not say of a workbook: whether it is too large to load, and how its numbers are shown.
+"""Where a workbook's cells are, and whether it is too large to load.
 
 calamine allocates every cell between a sheet's first and last used one, and aborts the process if it cannot. So the
 last used row and column are first read from the archive, in one pass with little memory. An .xls sheet has at most
@@ -11,18 +11,15 @@ import zlib
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
-from itertools import chain, product
 from pathlib import Path
-from typing import IO, Any
+from typing import IO
 from xml.etree import ElementTree
 
 from refinery.data import limits
-from refinery.data.formats.number_formats import BUILT_IN, show_number
 from refinery.errors import UserError
 
 USED_CELL = re.compile(rb"""<(?:\w+:)?c\s[^<>]*?\br=["']([A-Z]{1,3})(\d{1,10})["'][^<>]*(?<!/)>(?!</)""")
 """A cell with content; one that is only formatted has none, and calamine skips it."""
-STYLED_CELL = re.compile(rb"""<(?:\w+:)?c(?=[^<>]*\ss=["'](\d+)["'])[^<>]*\sr=["']([A-Z]{1,3})(\d{1,10})["']""")
 TABLE, OFFICE = (f"{{urn:oasis:names:tc:opendocument:xmlns:{name}:1.0}}" for name in ("table", "office"))
 BINARY_ROW, BINARY_CELLS = 0, range(2, 12)
 """Record types of .xlsb: BrtRowHdr, and BrtCellRk to BrtFmlaError. Each begins with its row or column, from 0."""
@@ -51,7 +48,7 @@ def _extents(archive: zipfile.ZipFile) -> Iterator[Extent]:
     if "content.xml" in names:
         with archive.open("content.xml") as file:
             widths = Counter[str]()
-            for sheet, rows, columns, _ in _list_open_cells(file):
+            for sheet, rows, columns, _ in list_open_cells(file):
                 widths[sheet] = max(widths[sheet], columns.stop)
                 yield sheet, rows.stop, widths[sheet]
     elif "xl/workbook.xml" in names:
@@ -74,7 +71,7 @@ def list_visible_sheets(archive: zipfile.ZipFile) -> Iterator[tuple[str, str]]:
             yield sheet.attrib["name"], "xl/" + targets[ids[0]].removeprefix("/").removeprefix("xl/")
 
 
-def _find_cells(pattern: re.Pattern[bytes], file: IO[bytes]) -> Iterator[list[tuple[bytes, ...]]]:
+def find_cells(pattern: re.Pattern[bytes], file: IO[bytes]) -> Iterator[list[tuple[bytes, ...]]]:
     """Yield the matches of each chunk. One near its end may come twice."""
     overlap = b""
     while chunk := file.read(limits.CHUNK):
@@ -84,7 +81,7 @@ def _find_cells(pattern: re.Pattern[bytes], file: IO[bytes]) -> Iterator[list[tu
 
 def _xml_extent(file: IO[bytes]) -> tuple[int, int]:
     rows, letters = 0, set[bytes]()
-    for cells in _find_cells(USED_CELL, file):
+    for cells in find_cells(USED_CELL, file):
         rows = max([rows, *(int(row) for _, row in cells)])
         letters.update(column for column, _ in cells)
     return rows, max((number_column(each.decode()) for each in letters), default=0)
@@ -113,7 +110,7 @@ def _variable_integer(file: IO[bytes]) -> int | None:
     return value
 
 
-def _list_open_cells(file: IO[bytes]) -> Iterator[tuple[str, range, range, ElementTree.Element]]:
+def list_open_cells(file: IO[bytes]) -> Iterator[tuple[str, range, range, ElementTree.Element]]:
     """Yield (sheet, rows, columns, cell) for the cells with a value. OpenDocument gives no cell's position, only how
     often a row or a cell is repeated."""
     sheet, rows, columns = "", range(0), range(0)
@@ -133,50 +130,6 @@ def _list_open_cells(file: IO[bytes]) -> Iterator[tuple[str, range, range, Eleme
 
 def _count_repeats(element: ElementTree.Element, what: str) -> int:
     return int(element.get(f"{TABLE}number-{what}-repeated", 1))
-
-
-def show_numbers(path: Path, sheet: str, values: list[list[Any]]) -> dict[tuple[int, int], str] | None:
-    """Return the texts of a sheet's formatted numbers, by row and column from 0. None for .xls and .xlsb."""
-    numbers = {
-        (row, column): float(value)
-        for row, cells in enumerate(values)
-        if cells.count("") < len(cells)
-        for column, value in enumerate(cells)
-        if type(value) in (int, float)
-    }
-    if not numbers:
-        return {}
-    with suppress(zipfile.BadZipFile), zipfile.ZipFile(path) as archive:
-        if "content.xml" in archive.namelist():
-            return {place: text for place, text in _list_open_texts(archive, sheet) if place in numbers}
-        if "xl/workbook.xml" in archive.namelist():
-            codes = _list_format_codes(archive, sheet)
-            return {place: show_number(numbers[place], code) for place, code in codes if place in numbers}
-    return None
-
-
-def _list_open_texts(archive: zipfile.ZipFile, sheet: str) -> Iterator[tuple[tuple[int, int], str]]:
-    """OpenDocument stores what it shows."""
-    with archive.open("content.xml") as file:
-        for name, rows, columns, cell in _list_open_cells(file):
-            if name == sheet and (shown := cell.find("{*}p")) is not None:
-                yield from ((place, "".join(shown.itertext())) for place in product(rows, columns))
-
-
-def _list_format_codes(archive: zipfile.ZipFile, sheet: str) -> Iterator[tuple[tuple[int, int], str]]:
-    if "xl/styles.xml" not in archive.namelist():
-        return
-    styles = ElementTree.fromstring(archive.read("xl/styles.xml"))
-    stated = {each.get("numFmtId", ""): each.get("formatCode", "") for each in styles.iterfind("{*}numFmts/*")}
-    known = BUILT_IN | stated
-    ids = (each.get("numFmtId", "") for each in styles.iterfind("{*}cellXfs/*"))
-    codes = {style: known[each] for style, each in enumerate(ids) if each in known}
-    if not codes:
-        return
-    with archive.open(dict(list_visible_sheets(archive))[sheet]) as file:
-        for style, column, row in chain.from_iterable(_find_cells(STYLED_CELL, file)):
-            if code := codes.get(int(style)):
-                yield (int(row) - 1, number_column(column.decode()) - 1), code
 
 
 def name_column(column: int) -> str:
