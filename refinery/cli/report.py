@@ -8,6 +8,7 @@ import typer
 from refinery.cli.options import Overrides, OverridesOfAll
 from refinery.cli.printing import echo
 from refinery.cli.progress import Display
+from refinery.data.export import has_own_words
 from refinery.data.export import push as upload
 from refinery.errors import UserError, did_you_mean
 from refinery.files.outputs import write_output
@@ -99,7 +100,7 @@ def card(
         raise UserError(f"card: the weights are not at {folder} any more; --out FILE writes the card elsewhere")
     path = out or folder / "README.md"
     marks = (MARK, *TEMPLATES)
-    if path.exists() and not any(mark in path.read_text("utf-8", "replace") for mark in marks):
+    if path.exists() and has_own_words(path.read_text("utf-8", "replace"), marks):
         raise UserError(f"card: {path} is somebody's own; --out FILE writes another")
     write_output(path, model_card(data, chosen, row, license_ or None))
     echo(f"wrote {path}")

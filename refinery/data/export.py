@@ -301,7 +301,7 @@ def push(
                 text = _text(
                     Path(api.hf_hub_download(address.repo_id, "README.md", repo_type=kind, local_dir=temporary))
                 )
-            if _has_own_words(text, marks):
+            if has_own_words(text, marks):
                 cure = "rename it there, or name another repository"
                 raise UserError(f"{address.repo_id} has somebody's own README.md, so nothing was uploaded; {cure}")
         target: dict[str, Any] = {"repo_id": address.repo_id, "repo_type": kind, "commit_message": "Upload by Refinery"}
@@ -316,7 +316,7 @@ def push(
     return str(address)
 
 
-def _has_own_words(card: str, marks: Sequence[str]) -> bool:
+def has_own_words(card: str, marks: Sequence[str]) -> bool:
     """The hub's form for a new repository writes a card with nothing but front matter."""
     body = re.sub(r"\A---\s.*?^---", "", card, flags=re.DOTALL | re.MULTILINE)
     return bool(body.strip()) and not any(mark in card for mark in marks)

@@ -72,10 +72,10 @@ def _tabulate(data: ReportData) -> Table:
 
     first = methods[0]
     sides = describe("Task", first.domain_mean, is_base=True) | describe("Skill", first.general_mean, is_base=True)
-    rows: list[Cells] = [{"Arm": BASE, **sides, "Time": ""}]
+    rows: list[Cells] = [{"Method": BASE, **sides, "Time": ""}]
     for each in methods:
         sides = describe("Task", each.domain_mean) | describe("Skill", each.general_mean)
-        rows.append({"Arm": Mono(each.name), **sides, "Time": numbers.duration(time_arm(data, each.name))})
+        rows.append({"Method": Mono(each.name), **sides, "Time": numbers.duration(time_arm(data, each.name))})
     seeds = numbers.numbers(sorted({each.n_seeds for each in methods}))
     note = (
         f"{_describe_scores(first)} Seeds per method: {seeds}. Brackets are 95% intervals over items and seeds. "

@@ -37,9 +37,9 @@ NAMES = {
     "longer_sums": "four epochs, with sums",
     "osf": "OSF",
     "dart": "DART",
-    "dart_prompted": "DART's prompt alone",
+    "dart_prompted": "DART, untrained",
     "agent": "the agent",
-    "agent_prompted": "the agent's prompt alone",
+    "agent_prompted": "the agent, untrained",
 }
 
 
