@@ -1,13 +1,13 @@
 """How long the one command takes from a file to its verdict, with SmolLM2-135M, and its generation beside llama-server.
 
-    python -m tests.bench.one_command against FOLDER intents.csv     # release 0.3.0, then today in both precisions
-    python -m tests.bench.one_command short FOLDER intents.csv       # 240 messages, with --instruction
+    python -m tests.bench.one_command float32 FOLDER intents.csv     # 240 messages, with --instruction
+    python -m tests.bench.one_command short FOLDER intents.csv       # the same in bfloat16
     python -m tests.bench.one_command repair FOLDER intents.csv      # of the plain SFT that `short` left in FOLDER
     python -m tests.bench.one_command generation FOLDER --build NAME=BIN ...  # folders with llama.cpp's programs
     python -m tests.bench.one_command table                          # what has been measured
 
 Run one at a time on idle cores. Each command starts without any cached answers; the model is downloaded already.
-`against` needs git's history and a CPU with bfloat16; its run in bfloat16 is `short`.
+`short` needs a CPU with bfloat16.
 """
 
 import argparse
@@ -28,19 +28,18 @@ from refinery.store.store import Store
 from tests.bench.forgetting_tables import markdown
 
 RESULTS = Path(__file__).parent / "results" / "one_command.json"
-ROOT, RELEASE = Path(__file__).parents[2], "c335b4ba"
+ROOT = Path(__file__).parents[2]
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 INSTRUCTION = ["--instruction", "Name the intent of this message:"]
 FEW = ["--set", "evaluate.skill_items=few"]
 TUNED = "../short/runs/short/models/sft-seed0"
 SHORT = ["run", "short.csv", "--model", MODEL, *INSTRUCTION, *FEW]
 COMMANDS = {
-    "release": SHORT,
-    "float32": [*SHORT, "--set", "train.defaults.dtype=float32"],
-    "short": SHORT,
+    "float32": SHORT,
+    "short": [*SHORT, "--set", "train.defaults.dtype=bfloat16"],
     "repair": ["repair", TUNED, "--base", MODEL, "--rows", "short.csv", *INSTRUCTION, *FEW],
 }
-TITLES = {"release": "0.3.0, float32", "float32": "float32", "short": "bfloat16"}
+TITLES = {"float32": "float32", "short": "bfloat16"}
 STAGES = ("refine", "train", "evaluate")
 PACKAGES = ("refinery", "evals", "trainers", "reports")
 BATCH = 160
@@ -56,12 +55,11 @@ def time_command(name, folder, rows):
     folder /= name  # runs that lie side by side share their answers
     folder.mkdir()  # and one that resumes would be timed too short
     shutil.copyfile(rows, folder / "short.csv")
-    tree, module = (export_release(folder / "tree"), "refinery") if name == "release" else (ROOT, "tests.bench.counted")
-    environment = os.environ | isolate_cache(folder / f"{name}-cache") | {"PYTHONPATH": str(tree), "COLUMNS": "200"}
-    subprocess.run([sys.executable, "-m", "compileall", "-q", *PACKAGES], cwd=tree, check=True)
+    environment = os.environ | isolate_cache(folder / f"{name}-cache") | {"PYTHONPATH": str(ROOT), "COLUMNS": "200"}
+    subprocess.run([sys.executable, "-m", "compileall", "-q", *PACKAGES], cwd=ROOT, check=True)
     log, start = folder / f"{name}.log", time.monotonic()
     with log.open("w") as output:
-        command = [sys.executable, "-m", module, *COMMANDS[name]]
+        command = [sys.executable, "-m", "tests.bench.counted", *COMMANDS[name]]
         process = subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=output)
         _, status, usage = os.wait4(process.pid, 0)
     seconds, text = time.monotonic() - start, log.read_text("utf-8")
@@ -81,13 +79,6 @@ def time_command(name, folder, rows):
     return figures | counted | {"forecast": summarise_stages(store), "scores": list_scores(store)}
 
 
-def export_release(tree):
-    tree.mkdir()
-    archive = subprocess.run(["git", "archive", RELEASE], cwd=ROOT, check=True, capture_output=True).stdout
-    subprocess.run(["tar", "-x"], cwd=tree, input=archive, check=True)
-    return tree
-
-
 def summarise_stages(store):
     """Return the seconds and bytes of the whole run beside its forecasts; {} if it had none."""
     rows = [row for row in store.run_stages() if row["forecast_bytes"]]
@@ -104,12 +95,6 @@ def list_scores(store):
         for score in store.scores(row["fingerprint"])
         if re.fullmatch(r"heldout|skills_\w+", score.benchmark) and score.metric == score.settings["primary_metric"]
     }
-
-
-def count_inside(scores, reference):
-    """Return how many scores lie inside the reference's intervals, and how many both have."""
-    shared = scores.keys() & reference.keys()
-    return sum(reference[name][1] <= scores[name][0] <= reference[name][2] for name in shared), len(shared)
 
 
 def time_generation(folder, builds):
@@ -179,27 +164,16 @@ def time_generation(folder, builds):
 
 def format_tables():
     results = json.loads(RESULTS.read_text("utf-8"))
-    release, runs = results["release"], []
+    runs = []
     for name, title in TITLES.items():
-        run, shares = results[name], results[name].get("share_of_peak", {})
-        stages = [f"{run['stages'][each]} s" + (f" ({shares[each]:.0%})" if shares else "") for each in STAGES]
-        inside = "{} of {}".format(*count_inside(run["scores"], release["scores"])) if run is not release else ""
-        steps = " and ".join(run["steps"].values())
-        runs.append(
-            [title, f"{run['seconds']} s", f"{release['seconds'] / run['seconds']:.2f}", *stages, steps, inside]
-        )
+        run = results[name]
+        stages = [f"{run['stages'][each]} s ({run['share_of_peak'][each]:.0%})" for each in STAGES]
+        runs.append([title, f"{run['seconds']} s", *stages, " and ".join(run["steps"].values())])
     verdicts = [
         [title, *(" ".join(re.split(r"\s{2,}", line)[-2:]) for line in results[name]["verdict"])]
         for name, title in TITLES.items()
     ]
-    runs_head = [
-        results["cpu"],
-        "in all",
-        "speed",
-        *STAGES,
-        "steps of plain and anchored SFT",
-        "scores inside 0.3.0's intervals",
-    ]
+    runs_head = [results["cpu"], "in all", *STAGES, "steps of plain and anchored SFT"]
     ways = [
         [way, f"{each['seconds']:.0f}", f"{each['tokens']:,}", str(each["same"])]
         for way, each in results.get("generation", {}).items()
@@ -236,7 +210,7 @@ def format_forecasts():
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("what", choices=["against", "short", "repair", "generation", "table"])
+    parser.add_argument("what", choices=[*COMMANDS, "generation", "table"])
     parser.add_argument("folder", type=Path, nargs="?")
     parser.add_argument("rows", type=Path, nargs="?")
     parser.add_argument("--build", action="append", default=[], metavar="NAME=BIN")
@@ -246,12 +220,12 @@ def main():
     folder = options.folder.resolve()
     folder.mkdir(parents=True, exist_ok=True)
     builds = dict(each.split("=", 1) for each in options.build)
-    for name in TITLES if options.what == "against" else [options.what]:
-        figures = time_command(name, folder, options.rows) if name in COMMANDS else time_generation(folder, builds)
-        results = json.loads(RESULTS.read_text("utf-8")) if RESULTS.exists() else {}
-        results |= {"cpu": name_cpu()} if name == "release" else {}
-        RESULTS.write_text(json.dumps(results | {name: figures}) + "\n", "utf-8")
-        print(name, {key: value for key, value in figures.items() if key != "scores"}, flush=True)
+    name = options.what
+    figures = time_command(name, folder, options.rows) if name in COMMANDS else time_generation(folder, builds)
+    results = json.loads(RESULTS.read_text("utf-8")) if RESULTS.exists() else {}
+    results |= {"cpu": name_cpu()} if name in TITLES else {}
+    RESULTS.write_text(json.dumps(results | {name: figures}) + "\n", "utf-8")
+    print(name, {key: value for key, value in figures.items() if key != "scores"}, flush=True)
 
 
 def name_cpu():
