@@ -213,11 +213,23 @@ def _layout(content: Content) -> tuple[str, int, list[str]]:
 
 
 def _find_separator(text: str, path: Path) -> str:
+    table = "\n".join(_drop_title(text.splitlines())) + "\n"
+    sniffed = _sniff_separator(table, path)
+    if sniffed != ",":
+        return sniffed
+    for other in "\t;|":  # texts from one template all have the same commas, which DuckDB takes for columns
+        widths = {len(row) for row in _sample(table, other) if row}
+        if len(widths) == 1 and widths != {1}:
+            return other
+    return ","
+
+
+def _sniff_separator(table: str, path: Path) -> str:
     import duckdb
 
     with TemporaryDirectory() as folder, duckdb.connect() as connection:
         sample = Path(folder, "sample.csv")
-        sample.write_text("\n".join(_drop_title(text.splitlines())) + "\n", "utf-8")
+        sample.write_text(table, "utf-8")
         query = "SELECT Delimiter FROM sniff_csv(?, ignore_errors = true, all_varchar = true)"
         try:
             return str(connection.execute(query, [str(sample)]).fetchall()[0][0])
