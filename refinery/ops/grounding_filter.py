@@ -4,8 +4,8 @@ A model that is shown the answer "Beirut" may write "killed in Beirut on Decembe
 reference and lies close to it, so check_answer and semantic_filter pass it, and training would teach the date.
 
 These are rules of `faithfulness_filter`, with no model to settle their doubts. Names are found by their capitals, so
-scripts without capitals have none. A claim in lower-case words ("a renowned poet") is caught only by `max_new_words`,
-which suits answers of one sentence.
+scripts without capitals have none. A reference of one word counts as a name. A claim in lower-case words ("a renowned
+poet") is caught only by `max_new_words`, which suits answers of one sentence.
 """
 
 from typing import Literal

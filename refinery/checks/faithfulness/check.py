@@ -33,7 +33,7 @@ from refinery.text.numbers import with_24_hours
 from refinery.text.sentences import split_sentences
 from refinery.text.words import words
 
-CHECK_VERSION = 17 + review.VERSION
+CHECK_VERSION = 18 + review.VERSION
 """Part of the version of the steps that run the check, so that none keeps the decisions of older rules."""
 TEXTS_AT_ONCE = 12
 """Their pairs share the cross-encoders' batches. With all rows at once, none would finish before the last."""

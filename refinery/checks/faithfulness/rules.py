@@ -13,7 +13,7 @@ from refinery.text import names, numbers
 from refinery.text.grammar import FUNCTION_WORDS
 from refinery.text.literals import read_literals, strip_literals
 from refinery.text.markdown import strip_list_marks, strip_markdown
-from refinery.text.negation import changes_negation, is_negated
+from refinery.text.negation import changes_negation, is_negated, read_yes_or_no
 from refinery.text.sentences import is_finished, split_sentences
 from refinery.text.stems import read_stems
 from refinery.text.words import words
@@ -177,8 +177,18 @@ def find_new_name(texts: Texts) -> Doubt | None:
 
 
 def find_lost_name(texts: Texts) -> Doubt | None:
-    lost = _find_name(texts.reference, f"{texts.question}\n{texts.response}")
+    lost = _find_name(texts.reference, f"{texts.question}\n{texts.response}") or _find_lost_answer(texts)
     return Doubt("lost_name", "dropped", *lost) if lost else None
+
+
+def _find_lost_answer(texts: Texts) -> tuple[str, str] | None:
+    """A reference of one word, such as "Paris", opens its sentence, so no capital shows that it is a name. Numbers, yes
+    and no have rules of their own."""
+    said = words(texts.reference)
+    if len(said) != 1 or read_yes_or_no(texts.reference) is not None or numbers.read_stated(texts.reference):
+        return None
+    is_lost = not read_stems(texts.reference) <= read_stems(texts.response)
+    return (texts.reference, said[0]) if is_lost else None
 
 
 def find_changed_negation(texts: Texts) -> Doubt | None:
