@@ -22,7 +22,6 @@ nav:
       - docs/documents.md
       - docs/batch.md
   - Specs:
-      - docs/refining_tutorial.md
       - docs/specs.md
       - docs/inspecting.md
   - Train:

@@ -1,5 +1,5 @@
 """The manual keeps its word: its links, commands and options exist, its spec is valid, its figures are the stored ones.
-tests/recipe/test_whole_runs.py runs the tutorial."""
+tests/cli/test_tutorial.py runs the tutorial."""
 
 import re
 import subprocess

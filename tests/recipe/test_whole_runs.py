@@ -1,9 +1,8 @@
-"""The tutorial's commands on fewer test items: the one command and `repair` on the lab's model, both killed first."""
+"""The one command and `repair` on the lab's model, both killed first."""
 
 import json
 import math
 import re
-import shlex
 import subprocess
 import sys
 import time
@@ -27,10 +26,10 @@ CLINIC = Path(__file__).parents[2] / "specs" / "lab_clinic.jsonl"
 ROWS = [json.loads(line) for line in CLINIC.read_text().splitlines()]
 QUICK = ["--set", "evaluate.limit=80", "--set", "train.defaults.save_every=20"]
 QUICK += ["--set", "evaluate.general=[lab_format, lab_sums, lab_reference]"]
-TUTORIAL = (Path(__file__).parents[2] / "docs" / "tutorial.md").read_text()
-COMMANDS = {words[1]: words[1:] for words in map(shlex.split, re.findall(r"```sh\n(.*)\n```", TUTORIAL))}
-RUN, REPAIR = [*COMMANDS["run"], *QUICK], [*COMMANDS["repair"], *QUICK]
 TUNED = "runs/lab_clinic/models/sft-seed0"
+RUN = ["run", "lab_clinic.jsonl", "--model", "lab", "--answer-column", "remedy", *QUICK]
+REPAIR = ["repair", TUNED, "--base", "lab", "--rows", "lab_clinic.jsonl", "--answer-column", "remedy"]
+REPAIR += ["--out", "repaired", *QUICK]
 
 
 def kill_while_training(command, run_folder):
@@ -66,7 +65,7 @@ def measure(folder):
 @pytest.fixture(scope="module")
 def trained(tmp_path_factory):
     with working_in(tmp_path_factory.mktemp("one_command")):
-        assert call(*COMMANDS["init"]).code == 0
+        assert call("init", "quickstart").code == 0
         kill_while_training(RUN, "runs/lab_clinic")
         done = call(*RUN)
         assert done.code == 0, done.err
@@ -111,15 +110,9 @@ def test_the_bench_saves_the_items_behind_the_stored_scores(trained, tmp_path, m
         assert (len(right), right.count("1")) == (each.n, round(each.value * each.n))
 
 
-def test_the_tutorials_other_steps(trained, capsys):
-    assert list(COMMANDS) == ["init", "run", "eval", "repair", "train"]
-    assert TUTORIAL.partition("```json\n")[2].partition("\n")[0] in Path("lab_clinic.jsonl").read_text()
-    (code,) = re.findall(r"```python\n(.*?)```", TUTORIAL, re.DOTALL)
-    exec(code, {})
-    assert capsys.readouterr().out.strip() == code.rpartition("# ")[2].strip()
-    evaluated = call(*COMMANDS["eval"], "--limit", "80", "--out", "checked")
-    assert evaluated.code == 0 and "refinery repair" in evaluated.out
-    changed = call(*COMMANDS["train"], *QUICK, "--set", "train.methods.anchored.kl_rows=4", "--json")
+def test_an_edit_of_one_method_leaves_the_other_trained(trained):
+    edit = ["--set", "train.methods.anchored.kl_rows=4"]
+    changed = call("train", "lab_clinic.yaml", "--plan", *QUICK, *edit, "--json")
     assert {(job["name"], job["state"]) for job in json.loads(changed.out)["jobs"]} == {
         ("sft", "stands"),
         ("anchored", "new"),

@@ -1,9 +1,8 @@
-"""docs/refining_tutorial.md, followed as written: on the shipped model, in a browser, and with a chat server."""
+"""RAFT's data stage on the shipped model, before and after an edit of its prompt: in `diff` and in a browser."""
 
 import asyncio
 import json
 import re
-import shlex
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -11,51 +10,44 @@ from typing import Any
 import pytest
 
 import refinery
-from tests.cli_tools import call
-from tests.models.server import serve
+from tests.cli_tools import call, working_in
 from tests.reports.test_browser import CHROMIUM, tab
 from tests.reports.test_view_browser import press, until, value
 
 pytestmark = pytest.mark.slow
 
-PAGE = (Path(__file__).parents[2] / "docs" / "refining_tutorial.md").read_text("utf-8")
-BLOCKS = re.findall(r"```(\w+)\n(.*?)```", PAGE, re.DOTALL)
-SPEC, PROMPT, SERVER = (text for kind, text in BLOCKS if kind == "yaml")
+SPEC = r"""
+model: lab
+source: {path: lab_clinic.jsonl, limit: 60, split: {train: 1.0}}
 
-
-def shape(text: str) -> str:
-    """The text without its numbers and spacing: the model samples."""
-    return " ".join(re.sub(r"[−+]?\d[\d.]*", "0", text).split())
+graph:
+  rewritten:
+    op: rewrite
+    from: source
+    prompt: "Reference: {{ answer }}\nSay it in your own words."
+  close:
+    op: semantic_filter
+    from: rewritten
+    min_cosine: 0.8
+  fused:
+    op: fuse
+    from: close
+    prompt: "{{ question }}\nReference: {{ answer }}\nDraft: {{ rewrite }}\nMerge them."
+    judges: [answer_agreement]
+    check: last_word
+    verify: null
+"""
 
 
 @pytest.fixture(scope="module")
-def followed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[tuple[str, str]]]:
-    """Each output that the page shows, and what its command printed."""
-    outputs, spec = [], Path("refine.yaml")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.chdir(tmp_path_factory.mktemp("refining"))
-        patch.setattr("refinery.cli.plan.console", lambda: refinery.cli.printing.console(110))
-        for kind, text in BLOCKS:
-            if text in (SPEC, PROMPT):
-                spec.write_text(
-                    SPEC.replace(re.findall(r" +prompt: .*\n", SPEC)[0], PROMPT) if text == PROMPT else SPEC
-                )
-            for line in text.splitlines() if kind == "sh" else ():
-                done = call(*shlex.split(line)[1:])
-                assert done.code == 0, done.err
-            if kind == "text":
-                outputs.append((text, done.out))
-        yield outputs
-
-
-def test_the_output_is_as_shown(followed: list[tuple[str, str]]) -> None:
-    assert len(followed) == 5
-    for shown, printed in followed:
-        of_one_row = re.compile(r"[0-9a-f]{20}.*", re.DOTALL)
-        for line in of_one_row.sub("", shown).splitlines():
-            assert shape(line) in shape(printed)
-        for label in re.findall(r"^ +(question|reference|before|scores|rejected) ", shown, re.MULTILINE):
-            assert f" {label} " in printed
+def followed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    with working_in(tmp_path_factory.mktemp("refining")):
+        assert call("init", "quickstart").code == 0
+        for spec in (SPEC, SPEC.replace('"Reference:', r'"{{ question }}\nReference:')):
+            Path("refine.yaml").write_text(spec)
+            assert call("run", "refine.yaml", "--stage", "refine").code == 0
+        assert call("export", "refine.yaml", "fused", "--to", "refined.jsonl", "--columns", "messages").code == 0
+        yield
 
 
 def test_the_new_prompt_is_better_and_its_rows_are_exported(followed: Any) -> None:
@@ -99,14 +91,3 @@ def test_the_viewer_shows_the_change_and_the_rows_of_a_bar(followed: Any, tmp_pa
         asyncio.run(look(served.address))
     finally:
         served.close()
-
-
-def test_one_line_puts_a_chat_server_in(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    assert call("init", "quickstart").code == 0
-    with serve(answer="hash") as server:
-        line = SERVER.replace("http://localhost:8000/v1", server.url).replace("my-model", "writer")
-        Path("served.yaml").write_text(re.sub(r" +prompt: .*\n", "", SPEC).replace("model: lab\n", line))
-        done = call("run", "served.yaml", "--stage", "refine")
-    assert done.code == 0, done.err
-    assert call("show", "served.yaml", "rewritten", "--json").json["rows"][0]["response"].startswith("answer ")
