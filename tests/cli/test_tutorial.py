@@ -66,11 +66,17 @@ def followed(tmp_path_factory):
         yield outputs
 
 
-def test_the_outputs_have_the_headings_that_are_shown(followed):
+def shape(text):
+    """The text without its numbers and spacing."""
+    return " ".join(re.sub(r"[−+]?\d[\d.]*", "0", text).split())
+
+
+def test_the_output_is_as_shown(followed):
     assert len(followed) == 4
-    for shown, printed in followed:
-        heading = shown.splitlines()[0]
-        assert " ".join(heading.split()) in " ".join(printed.split())
+    missing = [line for shown, printed in followed for line in shown.splitlines() if shape(line) not in shape(printed)]
+    # the lab's model fails no rewrite and invents no name, so it has empty cells and no warning
+    assert [line.split()[0] for line in missing] == ["sentences", "!", "Numbers,"]
+    assert shape("changed answers that a rule doubts 0 [0, 0] n 0") in shape(followed[1][1])
 
 
 def test_the_export_has_rewrites_and_the_decision(followed):
