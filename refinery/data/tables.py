@@ -9,7 +9,7 @@ import re
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import lru_cache, partial
 from io import StringIO
 from itertools import chain, islice
 from pathlib import Path
@@ -224,6 +224,7 @@ def _find_separator(text: str, path: Path) -> str:
     return ","
 
 
+@lru_cache(4)  # a command opens its source several times
 def _sniff_separator(table: str, path: Path) -> str:
     import duckdb
 

@@ -76,7 +76,7 @@ def time_command(name, folder, rows):
     }
     store = Store(next(folder.glob("runs/*/refinery.duckdb")))
     counted = json.loads(file.read_text("utf-8")) if (file := folder / "products.json").exists() else {}
-    return figures | counted | {"forecast": summarise_stages(store), "scores": list_scores(store)}
+    return figures | counted | {"forecast": summarise_stages(store)}
 
 
 def summarise_stages(store):
@@ -84,17 +84,6 @@ def summarise_stages(store):
     rows = [row for row in store.run_stages() if row["forecast_bytes"]]
     totals = {"seconds": sum, "peak_bytes": max, "forecast_bytes": max}
     return {key: round(total(row[key] for row in rows)) for key, total in totals.items()} if rows else {}
-
-
-def list_scores(store):
-    """Return [value, low, high, n] of the base and the recipe, by "name benchmark"."""
-    rows = [row for row in store.checkpoints() if row["name"] in ("base", "anchored")]
-    return {
-        f"{row['name']} {score.benchmark}": [*(round(x, 3) for x in (score.value, score.low, score.high)), score.n]
-        for row in rows
-        for score in store.scores(row["fingerprint"])
-        if re.fullmatch(r"heldout|skills_\w+", score.benchmark) and score.metric == score.settings["primary_metric"]
-    }
 
 
 def time_generation(folder, builds):
@@ -225,7 +214,7 @@ def main():
     results = json.loads(RESULTS.read_text("utf-8")) if RESULTS.exists() else {}
     results |= {"cpu": name_cpu()} if name in TITLES else {}
     RESULTS.write_text(json.dumps(results | {name: figures}) + "\n", "utf-8")
-    print(name, {key: value for key, value in figures.items() if key != "scores"}, flush=True)
+    print(name, figures, flush=True)
 
 
 def name_cpu():
