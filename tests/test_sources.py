@@ -104,6 +104,12 @@ def test_columns_that_say_nothing_are_refused_with_the_cure(tmp_path: Path) -> N
 # -- formats ----------------------------------------------------------------------------------------------------------
 
 
+def test_commas_part_no_columns_in_a_tsv_of_one_column(tmp_path: Path) -> None:
+    texts = [f"Well, is it {number}, or not?" for number in range(9)]
+    file = write(tmp_path / "d.tsv", ["question", *texts])
+    assert [row.question for row in examples(read(file, answer="{{ question }}!"))] == texts
+
+
 def test_every_format_gives_the_same_rows(tmp_path: Path) -> None:
     datasets = pytest.importorskip("datasets")
     write(tmp_path / "d.jsonl", QA)

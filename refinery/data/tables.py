@@ -221,7 +221,9 @@ def _find_separator(text: str, path: Path) -> str:
         widths = {len(row) for row in _sample(table, other) if row}
         if len(widths) == 1 and widths != {1}:
             return other
-    return ","
+    is_one_column = "," not in table.partition("\n")[0]
+    is_named_tsv = {".tsv", ".tab"} & {suffix.lower() for suffix in path.suffixes}
+    return "\t" if is_one_column and is_named_tsv else ","
 
 
 @lru_cache(4)  # a command opens its source several times

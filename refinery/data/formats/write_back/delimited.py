@@ -7,7 +7,7 @@ from itertools import chain, islice, pairwise
 from pathlib import Path
 from typing import Any
 
-from refinery.data import Raw, files, tables
+from refinery.data import Raw, tables
 from refinery.data.content import Content
 from refinery.data.formats.write_back.editor import APART, Editor
 from refinery.data.formats.write_back.splicing import Changes, save_like, splice_text
@@ -50,9 +50,6 @@ def index_columns(raw: Raw, cells: Sequence[str]) -> dict[str, int]:
 
 def write_delimited(content: Content, editor: Editor, to: Path) -> list[str]:
     table, separator = tables.open_delimited(content, has_header=editor.source.layout == "auto")
-    is_one_column = separator.encode() not in content.head
-    if is_one_column and files.find_suffix(content.path) in (".tsv", ".tab"):  # it may gain a column
-        separator = "\t"
     guard, adds_column = Guard(), False
     with Spool() as edits:  # the header is written first, and only the last row tells whether it gains a column
         for index, ((line, cells, how), raw) in enumerate(table.pair_rows()):
