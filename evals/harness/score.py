@@ -28,6 +28,7 @@ from evals.harness.tasks import running, tasks_of
 from evals.harness.together import KIND, answer_together
 from evals.skills import SKILLS, SUITE
 from refinery.errors import UserError
+from refinery.models.interface import BY_WEIGHTS
 from refinery.models.local.devices import is_out_of_memory, release_memory
 from refinery.models.local.reasoning import find_markers
 from refinery.models.replies import OPENED, THOUGHTS
@@ -216,7 +217,7 @@ def _is_shared(checkpoint: str, benchmark: str, subject: Subject, settings: Eval
     the user's own rows stay in the run's folder."""
     name = parts.whole(benchmark)
     public = name in settings.general and name not in settings.own and not name.startswith("heldout")
-    return public and checkpoint.startswith("weights:") and isinstance(subject, Weights)
+    return public and checkpoint.startswith(BY_WEIGHTS) and isinstance(subject, Weights)
 
 
 def check(

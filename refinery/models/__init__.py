@@ -4,7 +4,7 @@ from typing import Any
 
 from refinery.errors import UserError
 from refinery.models.files.gguf import found, is_gguf
-from refinery.models.interface import Likelihood, Model, Reply, Sampling
+from refinery.models.interface import BY_WEIGHTS, Likelihood, Model, Reply, Sampling
 from refinery.models.settings import ANY_SERVER, AT, ModelSpec, shorten_address
 from refinery.models.weights import (
     adapter_folder,
@@ -40,7 +40,7 @@ def identity(spec: ModelSpec, *, fetch: bool = False) -> str:
         declared["tokenizer"] = spec.tokenizer if spec.likelihood and spec.tokenizer != spec.model else None
     else:
         path = found(spec.model) if is_gguf(spec.model) else folder(spec.model, spec.revision, fetch=fetch)
-        base = f"weights:{weights_digest(path)}" if path else f"hub:{resolve(spec.model)}@{spec.revision or 'main'}"
+        base = BY_WEIGHTS + weights_digest(path) if path else f"hub:{resolve(spec.model)}@{spec.revision or 'main'}"
         declared["max_context"] = spec.max_context
         declared["dtype"] = spec.dtype if spec.dtype != "auto" else None
         declared["bits"] = spec.bits

@@ -9,6 +9,9 @@ from refinery.records import Message
 
 FinishReason = Literal["stop", "length"]
 
+BY_WEIGHTS = "weights:"
+"""How a model's identity begins if it is the digest of its weights. Only such a model cannot change under its name."""
+
 Prompt = list[Message] | str
 """Chat messages, or a raw text to complete without a chat template. If the messages end with an assistant turn, that
 turn is continued."""

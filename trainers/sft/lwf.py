@@ -8,6 +8,7 @@ from torch import Tensor
 from trl.models.utils import _ForwardRedirection
 
 from refinery.anchors.divergence import weigh_tokens
+from refinery.models.interface import BY_WEIGHTS
 from refinery.models.local import passes
 from refinery.models.local.head import head_of
 from refinery.models.local.packing import Pair, states
@@ -160,7 +161,7 @@ def _read_general_inputs(run: Run, pairs: list[Pair]) -> tuple[dict[str, Tensor]
     settings = job.params.model_dump(mode="json", include={"protected_rank", "freeze_layers", "lora"})
     arithmetic = [get_compute_dtype(run), str(run.model.dtype), run.model.device.type, job.fast_paths, versions()]
     name = digest([job.base_identity, settings, arithmetic, shuffled])
-    is_by_digest = job.base_identity.startswith("weights:")  # an earlier stage, trained again, may end elsewhere
+    is_by_digest = job.base_identity.startswith(BY_WEIGHTS)  # an earlier stage, trained again, may end elsewhere
     directions, hidden = processes.shared(partial(recall_directions, name, measure) if is_by_digest else measure)
     run.notes["protected_layers"] = len(directions)
     return directions, {id(pair): each.to(run.model.device) for pair, each in zip(shuffled, hidden, strict=False)}

@@ -14,7 +14,7 @@ from refinery.data.settings import Shipped, SourceSpec
 from refinery.data.sources import read_source
 from refinery.files.atomic import writing_atomically
 from refinery.files.outputs import cache_folder
-from refinery.models.interface import Reply, Request
+from refinery.models.interface import BY_WEIGHTS, Reply, Request
 
 
 def load_reply(identity: str, request: Request) -> Reply | None:
@@ -39,8 +39,7 @@ def share_reply(identity: str, request: Request, reply: Reply) -> None:
 
 
 def _is_shared(identity: str, request: Request) -> bool:
-    """A served model may change under its name."""
-    if not identity.startswith("weights:") or isinstance(request.prompt, str):
+    if not identity.startswith(BY_WEIGHTS) or isinstance(request.prompt, str):
         return False
     return all(message["content"] in _read_shipped_texts() for message in request.prompt)
 

@@ -1,7 +1,7 @@
 """A PDF has letters and their places, but no structure. That is told from sizes, fonts, gaps and ruled lines.
 
-The Markdown of xberg, pdf_oxide and anydoc is not used. On ordinary manuals, each joins words, parts a table's columns
-or refuses pages that have text, and no check of a pair against its passage could see that.
+The converters of xberg, pdf_oxide, anydoc and docling (without its models) are not used. Each keeps struck text, joins
+words, parts a table's columns or drops pages, and no check of a pair against its passage could see that.
 """
 
 import json
