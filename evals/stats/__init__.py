@@ -17,7 +17,7 @@ not offered. The coverage of `crossed` is measured in tests/bench/results/covera
 # ruff: noqa: F401
 from evals.stats.calibration import brier, ece, softmax
 from evals.stats.crossing import DRAWS, Block, Moments, crossed, moments
-from evals.stats.deciding import detectable, detectable_accuracy, detectable_by, holm, noninferiority
+from evals.stats.deciding import detectable, detectable_by, holm, noninferiority
 from evals.stats.means import Mean, Ratio, Spread, by_cluster, centred, t_mean, too_few
 from evals.stats.paired import Changes, changes, cohens_d, cohens_h, mcnemar, odds_ratio, sign_flip
 from evals.stats.ratios import crossed_ratio, fieller

@@ -36,8 +36,3 @@ def detectable_by(difference: Mean, power: float = 0.8, confidence: float = 0.95
         return math.nan
     half = (difference.high - difference.low) / 2
     return max(difference.reach((1 + confidence) / 2), half) + difference.reach(power)
-
-
-def detectable_accuracy(n: int, accuracy: float, correlation: float = 0.0, power: float = 0.8) -> float:
-    """`detectable` before anything is run: one run each of two models on n items; 0 correlation means unpaired."""
-    return detectable(math.sqrt(2 * accuracy * (1 - accuracy) * (1 - correlation) / n), power=power)

@@ -5,25 +5,17 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import numpy as np
-from scipy import stats as distributions
 
 from evals.stats.crossing import Block, moments
 from evals.stats.means import Ratio, quantile_z, too_few
 
 
-def fieller(
-    numerator: float, denominator: float, covariance: np.ndarray, df: float = math.inf, confidence: float = 0.95
-) -> Ratio:
-    """Fieller's set for numerator / denominator: all r for which numerator - r * denominator may be zero.
+def fieller(numerator: float, denominator: float, covariance: np.ndarray, errors: float) -> Ratio:
+    """All r for which numerator - r * denominator lies within `errors` standard errors of zero.
 
     `covariance` (2, 2) is that of the two estimates. If the denominator is indistinguishable from zero the set is
     unbounded: no interval is given then, because any end would be made up.
     """
-    return _within(numerator, denominator, covariance, float(distributions.t.ppf((1 + confidence) / 2, df)))
-
-
-def _within(numerator: float, denominator: float, covariance: np.ndarray, errors: float) -> Ratio:
-    """All r for which numerator - r * denominator lies within `errors` standard errors of zero."""
     q = errors**2
     a = denominator**2 - q * covariance[1, 1]
     b = numerator * denominator - q * covariance[0, 1]
@@ -51,4 +43,4 @@ def crossed_ratio(blocks: Sequence[Block], confidence: float = 0.95) -> Ratio:
     spreads = [spread for spread in (turned.spread(0), turned.spread(1)) if spread.se > 0]
     errors = max((s.reach((1 + confidence) / 2) / s.se for s in spreads), default=quantile_z(confidence))
     unseen = np.diag([float(turned.unseen[0]), 0.0])  # other items may differ even if none of these do
-    return _within(numerator, denominator, m.covariance + unseen, errors)
+    return fieller(numerator, denominator, m.covariance + unseen, errors)

@@ -43,11 +43,10 @@ def test_noninferiority_is_the_lower_test_of_statsmodels_tost() -> None:
         assert stats.noninferiority(stats.t_mean(x - y), 0.5) == pytest.approx(lower[1])
 
 
-def test_detectable_accuracy_gives_the_textbook_sizes() -> None:
-    """Two runs at 65%, 80% power: (1.96 + 0.84) sqrt(2 p (1 - p) (1 - rho) / n)."""
-    for n, unpaired, paired in ((68, 22.9, 14.5), (541, 8.1, 5.1), (1319, 5.2, 3.3)):
-        assert 100 * stats.detectable_accuracy(n, 0.65) == pytest.approx(unpaired, abs=0.06)
-        assert 100 * stats.detectable_accuracy(n, 0.65, correlation=0.6) == pytest.approx(paired, abs=0.06)
+def test_detectable_gives_the_textbook_sizes() -> None:
+    """Two runs at 65%, 80% power: (1.96 + 0.84) sqrt(2 p (1 - p) / n)."""
+    for n, points in ((68, 22.9), (541, 8.1), (1319, 5.2)):
+        assert 100 * stats.detectable(math.sqrt(2 * 0.65 * 0.35 / n)) == pytest.approx(points, abs=0.06)
 
 
 def test_detectable_has_the_power_it_claims() -> None:
@@ -58,13 +57,13 @@ def test_detectable_has_the_power_it_claims() -> None:
 
 
 def test_fieller_with_no_doubt_about_the_denominator_is_a_plain_interval() -> None:
-    ratio = stats.fieller(3.0, 2.0, np.array([[0.04, 0.0], [0.0, 0.0]]))
+    ratio = stats.fieller(3.0, 2.0, np.array([[0.04, 0.0], [0.0, 0.0]]), 1.96)
     assert (ratio.low, ratio.value, ratio.high) == pytest.approx((1.5 - 1.96 * 0.1, 1.5, 1.5 + 1.96 * 0.1), abs=1e-4)
 
 
 def test_fieller_ends_are_where_the_test_of_the_ratio_turns() -> None:
     covariance, df = np.array([[0.05, 0.02], [0.02, 0.08]]), 6
-    ratio = stats.fieller(1.2, 2.0, covariance, df)
+    ratio = stats.fieller(1.2, 2.0, covariance, scipy_stats.t.ppf(0.975, df))
     assert ratio.bounded and ratio.low < 0.6 < ratio.high
     for end in (ratio.low, ratio.high):
         tilt = np.array([1.0, -end])
@@ -73,7 +72,7 @@ def test_fieller_ends_are_where_the_test_of_the_ratio_turns() -> None:
 
 
 def test_fieller_gives_no_interval_where_the_denominator_may_be_zero() -> None:
-    ratio = stats.fieller(1.0, 0.5, np.array([[0.1, 0.0], [0.0, 0.1]]))
+    ratio = stats.fieller(1.0, 0.5, np.array([[0.1, 0.0], [0.0, 0.1]]), 1.96)
     assert not ratio.bounded and math.isnan(ratio.low) and math.isnan(ratio.high)
 
 
