@@ -27,7 +27,7 @@ from refinery.pipeline.progress import Progress
 from refinery.recipe.outline import format_value
 from refinery.records import digest
 from refinery.store.store import Store
-from tests.bench.development_designs import DESIGNS
+from tests.bench.development_designs import DESIGNS, add_near_anchors
 from tests.bench.forgetting import STORE, describe_training
 from tests.bench.forgetting_pieces import SMALL, prune_graph
 from tests.bench.forgetting_rows import find_rows
@@ -35,9 +35,10 @@ from tests.bench.forgetting_rows import find_rows
 RESULTS = Path(__file__).parent / "results" / "development"
 TESTABLE = ["everyday", "dialogues", "writing", "instructions", "knowledge", "maths", "code", "refusing"]
 TESTABLE += ["harmless", "ignorance"]
-SDFT = {"method": "sdft", "rate_multiple": 4, "epochs": 10, "max_completion_length": 32}
+SDFT = {"method": "sdft", "rate_multiple": 4, "epochs": 10, "max_completion_length": 32, "dtype": "bfloat16"}
 """An answer is a sentence. Ten passes are as many as plain SFT takes on these rows."""
 ANCHORED = {"method": "anchored"}
+ON_VARIANTS = ANCHORED | {"data": "reworded", "dtype": "bfloat16"}
 TRIALS = {
     "facts": {
         BASE: SDFT,
@@ -53,18 +54,28 @@ TRIALS = {
         "anchored": ANCHORED,
         "sft": {"method": "sft"},
         "scored_end": ANCHORED,
+        "undamped": ANCHORED | {"damping": False},
         "head_epsilon": ANCHORED,
-        "drawn_by_drift": ANCHORED,
+        "drawn_by_drift": ANCHORED | {"epochs": 8},
+    },
+    "ferry": {
+        BASE: ON_VARIANTS,
+        "anchored": ON_VARIANTS,
+        "first_step": ON_VARIANTS | {"kl_start": 0},
+        "near_anchors": ON_VARIANTS,
     },
 }
 """By rows. A name in DESIGNS also changes the trainer."""
 
 
 def load_trial(rows, name):
-    written = refinery.init(find_rows(rows), SMALL, to=Path("runs", rows), aim="task")
+    aim = "knowledge" if rows == "ferry" else "task"
+    written = refinery.init(find_rows(rows), SMALL, to=Path("runs", rows), aim=aim)
     method = TRIALS[rows][name]
     changes = prune_graph(written, method) | {"train.methods": {f"{name}_trial": method}, "train.gate": "off"}
     changes |= {"train.select": {}, "evaluate.skill_items": "few", "evaluate.data": os.environ["REFINERY_DATA"]}
+    if name == "near_anchors":
+        changes |= add_near_anchors(written)
     overrides = [f"{key}={format_value(value)}" for key, value in changes.items()]
     return refinery.load_spec(written._file, [f"name={rows}-{name}", f"store={STORE}", *overrides])
 
@@ -85,7 +96,7 @@ def pick_reserved(skill, skill_items, *, reserved):
 
 def score_trial(spec, checkpoint):
     store, progress = Store(spec.store_path), Progress()
-    names = [*spec.evaluate.domain, *(choosing(f"skills_{skill}") for skill in TESTABLE)]
+    names = [spec.evaluate.domain[0], *(choosing(f"skills_{skill}") for skill in TESTABLE)]
     weights = Weights(spec.model_ref.at(checkpoint["path"]), spec.evaluate, spec.model)
     with patch("evals.benchmarks.skill_suite._pick_part", pick_reserved), progress.during("evaluate"):
         scores = evaluate(checkpoint["fingerprint"], weights, names, spec.evaluate, store=store)

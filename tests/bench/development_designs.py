@@ -1,19 +1,28 @@
 """Changes to the trainers that tests/bench/development.py tries, and that no setting of a spec makes."""
 
 import copy
+import json
+import random
+from collections import defaultdict, deque
+from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
+from importlib.resources import files
+from pathlib import Path
+from statistics import fmean
 from unittest.mock import patch
 
 import torch
 from transformers import Trainer
 
 from refinery.models.local.head import head_of
+from refinery.ops._variants.intents import read_intents
 from trainers.distill.trainer import ConditionedDistillation
 from trainers.losses.chunked import distillation
 from trainers.losses.divergences import Divergence
-from trainers.sft.lwf import LwfTrainer
+from trainers.sft.lwf import LwfTrainer, _stored_pairs
 from trainers.sft.trainer import states_unpadded
-from trainers.steering.pace import after_score
+from trainers.steering.pace import after_fit, after_score
 
 BASE_WEIGHT = 0.002
 """iSDFT's (arXiv 2609.24646)."""
@@ -21,6 +30,8 @@ HEAD_EPSILON = 1e-4
 """Adam's usual one is 1e-8."""
 CANDIDATES = 4
 """For each anchor of a step."""
+WORST_DRIFT = 0.05
+NEAR_ANCHORS = 120
 
 
 def add_base_term():
@@ -63,15 +74,27 @@ def raise_head_epsilon():
 def end_by_score():
     """As the distillation methods end: by the share of validation rows whose greedy answer is right."""
 
-    def after_fit(pace, step, fit, min_steps, answer_loss=None):
+    def end(pace, step, fit, min_steps, answer_loss=None):
         return after_score(pace, step, fit.exact, fit.rows, min_steps)
 
-    return patch("trainers.steering.callback.after_fit", after_fit)
+    return patch("trainers.steering.callback.after_fit", end)
 
 
+@contextmanager
 def draw_by_drift():
-    """Each step takes, of CANDIDATES times as many anchors, those whose first token has drifted most."""
-    plain_loss = LwfTrainer.compute_loss
+    """Each step takes, of CANDIDATES times as many anchors, those whose first token has drifted most. The run does not
+    end while that drift is above WORST_DRIFT for any kind of prompt, over its last readings."""
+    plain_loss, kinds, readings = LwfTrainer.compute_loss, [], defaultdict(partial(deque, maxlen=CANDIDATES))
+
+    def list_pairs(run):
+        kinds[:] = [example.meta.get("task") for example in run.job.extra["prompts"]]
+        pairs = _stored_pairs(run)
+        assert len(pairs) == len(kinds)
+        return pairs
+
+    def end_when_back(pace, step, fit, min_steps, answer_loss):
+        worst = max((fmean(each) for each in readings.values() if len(each) == CANDIDATES), default=0)
+        return after_fit(pace, step, fit, pace.last_step if worst > WORST_DRIFT else min_steps, answer_loss)
 
     def compute_loss(trainer, model, inputs, *arguments, **options):
         step = trainer.state.global_step
@@ -81,12 +104,39 @@ def draw_by_drift():
         with torch.no_grad(), trainer.before.active(model) as base:
             now, before = states_unpadded(model, openings), states_unpadded(base, openings)
             drifts = distillation(now, head_of(model), before, head_of(base), Divergence()).value
+        for place, drift in zip(places, drifts.tolist(), strict=True):
+            readings[kinds[place]].append(drift)
         worst = [places[index] for index in drifts.topk(trainer.rows).indices]
         trainer._groups.update({id(trainer.pairs[place]): [trainer.pairs[place]] for place in worst})
         trainer.kl_places[step * trainer.rows : (step + 1) * trainer.rows] = worst
         return plain_loss(trainer, model, inputs, *arguments, **options)
 
-    return patch.object(LwfTrainer, "compute_loss", compute_loss)
+    with (
+        patch.object(LwfTrainer, "compute_loss", compute_loss),
+        patch("trainers.sft.lwf._stored_pairs", list_pairs),
+        patch("trainers.steering.callback.after_fit", end_when_back),
+    ):
+        yield
+
+
+def add_near_anchors(spec):
+    """Return keys of the spec: more anchors, which are other FAQs' questions. Half come with tools that do not fit."""
+    shipped = files("refinery.data").joinpath("prompts", "rehearsal_prompts.jsonl").read_text("utf-8").splitlines()
+    tools = [row["tools"] for row in map(json.loads, shipped) if "tools" in row]
+    chance, lines = random.Random(0), []
+    for number, intent in enumerate(chance.sample(read_intents(), NEAR_ANCHORS)):
+        row = {"messages": [{"role": "user", "content": chance.choice(intent.wordings)}]}
+        if number % 2:
+            row["tools"] = chance.choice(tools)
+        lines.append(json.dumps(row) + "\n")
+    file = Path("runs", "near_prompts.jsonl").resolve()
+    file.write_text("".join(lines), "utf-8")
+    return {
+        "sources.near": {"path": str(file), "split": {"validation": 0, "test": 0}},
+        "graph.far": {"op": "off_topic", "from": ["near", "source"], "replies": ["-"], "max_cosine": 0.5},
+        "graph.own_near": {"op": "generate", "from": "far", "max_tokens": 16, "cut_off": "keep", "on_error": "drop"},
+        "graph.anchors.from": [*spec.graph["anchors"].upstream, "own_near"],
+    }
 
 
 DESIGNS = {

@@ -3,6 +3,7 @@
 import csv
 import json
 import random
+from functools import partial
 from itertools import product
 from pathlib import Path
 
@@ -31,9 +32,9 @@ def read_invented(name):
     return list(csv.DictReader((INVENTED / f"{name}.psv").read_text("utf-8").splitlines(), delimiter="|"))
 
 
-def split_faq():
+def split_faq(name):
     """The test has the wordings that were prepared before any run."""
-    rows = read_invented("garden")
+    rows = read_invented(name)
     return [[{"question": row[column], "answer": row["answer"]} for row in rows] for column in ("question", "reworded")]
 
 
@@ -140,8 +141,9 @@ def split_sums():
     return rows[:SUM_ROWS], rows[SUM_ROWS:]
 
 
-SPLITS = {"faq": split_faq, "many_topics": split_many_topics, "subjects": split_subjects, "new_facts": split_new_facts}
+SPLITS = {"many_topics": split_many_topics, "subjects": split_subjects, "new_facts": split_new_facts}
 SPLITS |= {"sums": split_sums, "trial_topics": split_trial_topics, "bare_topics": split_bare_topics}
+SPLITS |= {"faq": partial(split_faq, "garden"), **{name: partial(split_faq, name) for name in ("ferry", "music")}}
 
 
 def find_rows(name):
