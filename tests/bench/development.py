@@ -1,6 +1,7 @@
 """Settings of the methods, tried singly on development rows: no reported result has these rows or these general items.
 
     python -m tests.bench.development 'facts:*'     # runs the missing trials that match; resumes after any stop
+    python -m tests.bench.development               # prints the tables of results/development.md
 
 Each trial is one seed of SmolLM2-135M. Its per-item scores go into results/development/. The skills are asked on all
 items that the suite reserves for choosing. For two at a time, use two folders and OMP_NUM_THREADS=1.
@@ -17,6 +18,7 @@ from unittest.mock import patch
 
 import refinery
 from evals.benchmarks.skill_suite import pick_items
+from evals.compare.estimates import count_items
 from evals.compare.items import BASE
 from evals.harness.models import Weights
 from evals.harness.parts import choosing, whole
@@ -27,25 +29,28 @@ from refinery.pipeline.progress import Progress
 from refinery.recipe.outline import format_value
 from refinery.records import digest
 from refinery.store.store import Store
+from reports.numbers import points_interval, score_interval
 from tests.bench.development_designs import DESIGNS, add_near_anchors
 from tests.bench.forgetting import STORE, describe_training
 from tests.bench.forgetting_pieces import SMALL, prune_graph
 from tests.bench.forgetting_rows import find_rows
+from tests.bench.forgetting_scores import estimate_change, estimate_score, select_panels, to_panels
+from tests.bench.forgetting_tables import markdown
 
 RESULTS = Path(__file__).parent / "results" / "development"
 TESTABLE = ["everyday", "dialogues", "writing", "instructions", "knowledge", "maths", "code", "refusing"]
 TESTABLE += ["harmless", "ignorance"]
-SDFT = {"method": "sdft", "rate_multiple": 4, "epochs": 10, "max_completion_length": 32, "dtype": "bfloat16"}
+SDFT = {"method": "sdft", "rate_multiple": 4, "epochs": 10, "max_completion_length": 32}
 """An answer is a sentence. Ten passes are as many as plain SFT takes on these rows."""
 ANCHORED = {"method": "anchored"}
-ON_VARIANTS = ANCHORED | {"data": "reworded", "dtype": "bfloat16"}
+ON_VARIANTS = ANCHORED | {"data": "reworded"}
 TRIALS = {
     "facts": {
         BASE: SDFT,
-        "sdft": SDFT,
+        "sdft": SDFT | {"dtype": "bfloat16"},
         "teacher_rollouts": SDFT | {"rollout_source": "teacher"},
         "frozen_teacher": SDFT | {"teacher": "frozen"},
-        "sft_rate": SDFT | {"rate_multiple": 1},
+        "sft_rate": SDFT | {"rate_multiple": 1, "dtype": "bfloat16"},
         "four_passes": SDFT | {"epochs": 4, "min_epochs": 1},
         "base_term": SDFT,
     },
@@ -120,8 +125,33 @@ def run_trial(rows, name):
         checkpoint = train_trial(spec, name)
         result = describe_training(checkpoint["manifest"]) | {"cpu_seconds": round(time.process_time() - start)}
     result["scores"] = score_trial(spec, checkpoint)
-    RESULTS.mkdir(exist_ok=True)
-    (RESULTS / f"{rows}.{name}.json").write_text(json.dumps(result) + "\n", "utf-8")
+    path_of(rows, name).write_text(json.dumps(result) + "\n", "utf-8")
+
+
+def path_of(rows, name):
+    return RESULTS / f"{rows}.{name}.json"
+
+
+def format_table(rows):
+    """Each trial that has run, beside the first one after the base."""
+    names = [name for name in TRIALS[rows] if path_of(rows, name).exists()]
+    runs = [json.loads(path_of(rows, name).read_text("utf-8")) | {"method": name, "seed": 0} for name in names]
+    panels, first = to_panels(runs), names[1]
+    task, skills = select_panels(panels, "domain"), select_panels(panels, "general")
+    lines = []
+    for name, run in zip(names, runs, strict=True):
+        line = [f"`{name}`", "", ""] if name == BASE else [f"`{name}`", str(run["steps"]), f"{run['drift']:.3f}"]
+        for side in (task, skills):
+            line.append(score_interval(estimate_score(side, name)))
+            line.append("" if name == first else points_interval(estimate_change(side, name, first)))
+        lines.append(line)
+    against = f"against `{first}`"
+    scores = [f"task (n {count_items(task)})", against, f"skills (n {count_items(skills)})", against]
+    return markdown(["", "steps", "drift", *scores], lines)
+
+
+def format_tables():
+    return [format_table(rows) for rows in TRIALS if path_of(rows, BASE).exists()]
 
 
 def main():
@@ -131,8 +161,10 @@ def main():
     for pattern in options.patterns:
         for rows, trials in TRIALS.items():
             for name in trials:
-                if fnmatch(f"{rows}:{name}", pattern) and not (RESULTS / f"{rows}.{name}.json").exists():
+                if fnmatch(f"{rows}:{name}", pattern) and not path_of(rows, name).exists():
                     run_trial(rows, name)
+    if not options.patterns:
+        print(*format_tables(), sep="\n\n")
 
 
 if __name__ == "__main__":
