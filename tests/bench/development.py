@@ -53,6 +53,7 @@ TRIALS = {
         "sft_rate": SDFT | {"rate_multiple": 1, "dtype": "bfloat16"},
         "four_passes": SDFT | {"epochs": 4, "min_epochs": 1},
         "base_term": SDFT,
+        "sft": {"method": "sft"},
     },
     "trial_topics": {
         BASE: ANCHORED,
