@@ -125,7 +125,8 @@ def add_near_anchors(spec):
     tools = [row["tools"] for row in map(json.loads, shipped) if "tools" in row]
     chance, lines = random.Random(0), []
     for number, intent in enumerate(chance.sample(read_intents(), NEAR_ANCHORS)):
-        row = {"messages": [{"role": "user", "content": chance.choice(intent.wordings)}]}
+        asked = {"role": "user", "content": chance.choice(intent.wordings)}
+        row = {"messages": [asked, {"role": "assistant", "content": "The base's answer replaces this."}]}
         if number % 2:
             row["tools"] = chance.choice(tools)
         lines.append(json.dumps(row) + "\n")
