@@ -10,6 +10,7 @@ from evals.compare.items import BASE
 from refinery.ops._rewrite_presets import SENTENCE
 from refinery.recipe.aims.comparing import RATE_MULTIPLES
 from refinery.recipe.outline import format_value
+from tests.bench.forgetting_curves import POINTS, choose_point
 
 SMALL, MIDDLE, LARGE = (f"HuggingFaceTB/SmolLM2-{size}-Instruct" for size in ("135M", "360M", "1.7B"))
 GRANITE, SMOLLM3 = "ibm-granite/granite-4.0-350m", "HuggingFaceTB/SmolLM3-3B"
@@ -86,8 +87,13 @@ LENGTHS_3B = ["evaluate.lengths.skills_thinking=1024", "evaluate.lengths.skills_
 """On a CPU, one answer of the 3B that thinks to the usual limit takes an hour. Its docstrings use up the usual limit of
 a function."""
 SHORT_3B = [FEW, *LENGTHS_3B, UNMERGED, "train.defaults.epochs=2"]
+TOPICS_ARMS = dict.fromkeys([*FAMILY, "tuned", "wise_ft"], 3) | dict.fromkeys(POINTS["topics"], 1)
+MUSIC_ARMS = dict.fromkeys(POINTS["music"], 1) | {"anchored": 3, "tuned_variants": 3, "sft": 1}
+HELD_OUT = ["evaluate.own.reworded={step: reworded, check: key_facts}", "evaluate.other=[reworded]"]
+"""A FAQ has no validation rows, so the paraphrases that the command writes and holds out take their place."""
 DOMAINS = {
-    "topics": Domain("topics", SMALL, dict.fromkeys([*FAMILY, "tuned", "wise_ft"], 3), [FEW], None),
+    "topics": Domain("topics", SMALL, TOPICS_ARMS, [FEW], None),
+    "music": Domain("music", SMALL, MUSIC_ARMS, [FEW, *HELD_OUT], None, aim="knowledge"),
     "topics350": Domain("topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),
     "topics1500": Domain("topics", OLMO, dict.fromkeys(DEFAULT_ARMS, 1), [FEW], None, is_compared=True),
     "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3, is_compared=True),
@@ -250,12 +256,19 @@ def tune_sft(spec, rows):
     return {"method": {"method": "sft"}, "train.tune": grid, **select}
 
 
+def place_point(spec, rows, name):
+    """A point of a curve learns the same rows as anchored SFT: on a FAQ, the variants of its questions."""
+    return {"method": read_method(spec, "anchored") | POINTS[rows][name]}
+
+
 FEWER_KINDS = ["own_answers", "own_openings", "own_solutions"]
 """The anchors without the short questions and the harmful requests."""
 MEASURED_ARMS = {
     **{name: partial(vary_recipe, min_epochs=epochs, sums=sums) for name, (epochs, sums) in TRIALS.items()},
     "sft": change_method,
+    **{name: partial(place_point, name=name) for points in POINTS.values() for name in points},
     "tuned": tune_sft,
+    "tuned_variants": lambda spec, rows: place_point(spec, rows, choose_point(rows)),
     "wise_ft": lambda spec, rows: {"method": {"method": "wise_ft"}},
     "lora": lambda spec, rows: change_method(spec, rows, lora=True),
     "raft": lambda spec, rows: {"method": distil_as_sft(spec, "raft", "epochs"), "train.gate": "off"},

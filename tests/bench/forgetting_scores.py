@@ -14,6 +14,7 @@ NAMES = {
     BASE: "base",
     "sft": "plain SFT",
     "tuned": "tuned SFT",
+    "tuned_variants": "tuned SFT",
     "wise_ft": "WiSE-FT",
     "low_rate": "low rate",
     "lora": "LoRA",
@@ -43,11 +44,11 @@ NAMES = {
 }
 
 
-def load_runs(domain):
+def load_runs(domain, arms=NAMES):
     """Return a result for each arm and seed, with `method` and `seed`."""
     return [
         json.loads(path.read_text("utf-8")) | {"method": arm, "seed": int(path.stem.rpartition(".")[2])}
-        for arm in NAMES
+        for arm in arms
         for path in sorted(RESULTS.glob(f"{domain}.{arm}.*.json"))
     ]
 

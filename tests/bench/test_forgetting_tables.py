@@ -4,6 +4,7 @@ from copy import deepcopy
 
 import pytest
 
+from tests.bench import forgetting_curves
 from tests.bench.forgetting_scores import to_panels
 from tests.bench.forgetting_tables import format_arms, format_counterparts, format_rivals, format_rounds
 from tests.bench.hypotheses import points
@@ -98,3 +99,17 @@ def test_arms_that_were_asked_other_items_are_refused() -> None:
     other = {"method": "lora", "seed": 0, "scores": {"domain": {"items": "others", "right": "1" * 50}}}
     with pytest.raises(AssertionError, match="lora was asked other items"):
         to_panels([*RUNS, other])
+
+
+def test_tuned_sft_is_the_least_drifted_of_the_points_that_validate_best(monkeypatch) -> None:
+    points = {"sft_10_50": (80, 0.1), "sft_30_100": (96, 0.4), "sft_100_100": (100, 0.9), "wise_ft_75": (100, 0.2)}
+
+    def load_runs(domain, arms):
+        return [
+            {"method": name, "drift": drift, "scores": {"reworded": {"right": ("1" * right).ljust(100, "0")}}}
+            for name, (right, drift) in points.items()
+            if name in arms
+        ]
+
+    monkeypatch.setattr(forgetting_curves, "load_runs", load_runs)
+    assert forgetting_curves.choose_point("music") == "sft_30_100"
