@@ -12,6 +12,7 @@ from refinery.checks import agrees
 from refinery.spec import load_spec
 from tests.bench import (
     aims,
+    development,
     families,
     forgetting_tables,
     one_command,
@@ -107,6 +108,11 @@ def test_the_one_commands_times_are_those_that_were_stored() -> None:
 )
 def test_a_benchs_table_is_that_of_its_stored_results(bench, page: str) -> None:
     assert bench.format_table() in (MEASURED / page).read_text("utf-8")
+
+
+def test_the_trials_tables_are_those_of_their_stored_scores() -> None:
+    tables, page = development.format_tables(), (MEASURED / "development.md").read_text("utf-8")
+    assert len(tables) == 3 and all(table in page for table in tables)
 
 
 def test_make_targets_exist() -> None:

@@ -152,7 +152,7 @@ def format_table(rows):
 
 
 def format_tables():
-    return [format_table(rows) for rows in TRIALS if path_of(rows, BASE).exists()]
+    return [format_table(rows) for rows in TRIALS]
 
 
 def main():
