@@ -44,7 +44,7 @@ SAME_FORM = BRIEF.replace("with the same facts and no others", "in exactly that 
 a small model heeds a demonstration more if the question comes last."""
 
 RATE_MULTIPLE = 4
-"""Of plain SFT's measured rate, at which a 135M model learns half as many facts (tests/bench/results/development.md)."""
+"""Of plain SFT's measured rate, which taught a 135M model half as many facts (tests/bench/results/development.md)."""
 LAB_RATE_MULTIPLE = 1
 """Validation on the lab chooses about plain SFT's measured rate, and four times that wrecks its model."""
 BATCH_SIZES = {2000: 32, 200: 16, 0: 8}
