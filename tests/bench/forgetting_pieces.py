@@ -10,7 +10,7 @@ from evals.compare.items import BASE
 from refinery.ops._rewrite_presets import SENTENCE
 from refinery.recipe.aims.comparing import RATE_MULTIPLES
 from refinery.recipe.outline import format_value
-from tests.bench.forgetting_curves import POINTS, choose_point
+from tests.bench.forgetting_curves import POINTS, WITHIN, choose_point
 
 SMALL, MIDDLE, LARGE = (f"HuggingFaceTB/SmolLM2-{size}-Instruct" for size in ("135M", "360M", "1.7B"))
 GRANITE, SMOLLM3 = "ibm-granite/granite-4.0-350m", "HuggingFaceTB/SmolLM3-3B"
@@ -153,7 +153,7 @@ def change_rate(spec, rows):
     """The lowest rate whose validation score is within one row in twenty of the best: a tie goes to the first."""
     rate = spec.train.methods["sft"].params.learning_rate
     rates = [rate / 10, rate / 5, rate / 2, rate]
-    return {"method": {"method": "sft"}, "train.tune": {"learning_rate": rates}, "train.select.within": 0.06}
+    return {"method": {"method": "sft"}, "train.tune": {"learning_rate": rates}, "train.select.within": WITHIN}
 
 
 def extend_training(spec, times, stops):
@@ -252,7 +252,7 @@ def vary_recipe(spec, rows, min_epochs, sums):
 def tune_sft(spec, rows):
     """The grid of `--curves`. Of the settings within one validation row of the best, the least drifted is taken."""
     grid = {"rate_multiple": RATE_MULTIPLES, "stop_after": [0.05, 0.15, 1]}
-    select = {"train.select.within": 0.06, "train.select.max_drift": 0.001}
+    select = {"train.select.within": WITHIN, "train.select.max_drift": 0.001}
     return {"method": {"method": "sft"}, "train.tune": grid, **select}
 
 

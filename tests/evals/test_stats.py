@@ -44,9 +44,11 @@ def test_noninferiority_is_the_lower_test_of_statsmodels_tost() -> None:
 
 
 def test_detectable_gives_the_textbook_sizes() -> None:
-    """Two runs at 65%, 80% power: (1.96 + 0.84) sqrt(2 p (1 - p) / n)."""
-    for n, points in ((68, 22.9), (541, 8.1), (1319, 5.2)):
-        assert 100 * stats.detectable(math.sqrt(2 * 0.65 * 0.35 / n)) == pytest.approx(points, abs=0.06)
+    """Two runs at 65%, 80% power: (1.96 + 0.84) sqrt(2 p (1 - p) (1 - rho) / n)."""
+    for n, unpaired, paired in ((68, 22.9, 14.5), (541, 8.1, 5.1), (1319, 5.2, 3.3)):
+        variance = 2 * 0.65 * 0.35 / n
+        assert 100 * stats.detectable(math.sqrt(variance)) == pytest.approx(unpaired, abs=0.06)
+        assert 100 * stats.detectable(math.sqrt(variance * (1 - 0.6))) == pytest.approx(paired, abs=0.06)
 
 
 def test_detectable_has_the_power_it_claims() -> None:
