@@ -1,4 +1,4 @@
-"""Settings of the methods, tried singly on development rows: no reported result has these rows or these general items.
+"""Settings of the methods, tried singly on development rows, and on general items that no final test has.
 
     python -m tests.bench.development 'facts:*'     # runs the missing trials that match; resumes after any stop
     python -m tests.bench.development               # prints the tables of results/development.md
