@@ -12,7 +12,6 @@ from refinery.checks import agrees
 from refinery.spec import load_spec
 from tests.bench import (
     aims,
-    development,
     families,
     forgetting_tables,
     one_command,
@@ -111,6 +110,8 @@ def test_a_benchs_table_is_that_of_its_stored_results(bench, page: str) -> None:
 
 
 def test_the_trials_tables_are_those_of_their_stored_scores() -> None:
+    from tests.bench import development  # it imports torch, which no other test here needs
+
     tables, page = development.format_tables(), (MEASURED / "development.md").read_text("utf-8")
     assert len(tables) == 3 and all(table in page for table in tables)
 
