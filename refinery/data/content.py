@@ -20,6 +20,7 @@ HEAD = 1 << 20
 """Bytes read to detect a file's type."""
 READ_AHEAD = 1 << 18
 """Bytes that a decompressor may have taken from its file without having unpacked them."""
+PACKED_SUFFIXES = (".gz", ".zst", ".bz2", ".xz")
 MAX_STRAY = 1
 NOT_UTF8 = "not UTF-8; save the file again in that encoding (Excel calls it CSV UTF-8)"
 NO_DATA = {
@@ -28,6 +29,15 @@ NO_DATA = {
     b"<html": "a web page, not data: download the file itself (on Hugging Face the address has /resolve/)",
     b"%pdf-": "a PDF, not a file of rows",
 }
+
+
+def without_packing(path: Path) -> Path:
+    return path.with_suffix("") if path.suffix.lower() in PACKED_SUFFIXES else path
+
+
+def find_suffix(path: Path) -> str:
+    """Return the file extension in lower case, ignoring a compression suffix."""
+    return without_packing(path).suffix.lower()
 
 
 def open_zstd(file: BinaryIO | Path, mode: str = "rb") -> Any:

@@ -15,7 +15,7 @@ from typing import Literal, NamedTuple
 
 from refinery.data import Raw, json_rows, tables
 from refinery.data.columns import tells
-from refinery.data.content import Content, look, readable, text_of, unchanged
+from refinery.data.content import Content, find_suffix, look, readable, text_of, unchanged
 from refinery.data.formats import documents
 from refinery.data.hub import read_saved
 from refinery.data.limits import bounded_rows
@@ -30,7 +30,6 @@ SHEETS = (".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
 YAML = (".yaml", ".yml")
 SUFFIXES = (*JSON, ".csv", ".tsv", ".tab", ".parquet", *SHEETS, *YAML)
 KINDS = "JSON lines, a JSON array, CSV, TSV, Parquet, a workbook, a YAML list"
-PACKED = (".gz", ".zst", ".bz2", ".xz")
 LINE_END = r"(?>\r\n|\r|\n)"
 PEEK = 100
 """Rows sampled to find the columns of a file that does not declare them."""
@@ -222,12 +221,6 @@ def absent(path: Path, spec: Path | None = None) -> str | None:
         )
     beside = [each.name for each in found.parent.iterdir()] if found.parent.is_dir() else []
     return f"there is no file {path}{did_you_mean(path.name, beside)} (seen from the current folder)"
-
-
-def find_suffix(path: Path) -> str:
-    """Return the file extension, ignoring a compression suffix."""
-    name = path.name.lower()
-    return Path(name.removesuffix(next((each for each in PACKED if name.endswith(each)), ""))).suffix
 
 
 class Opened(NamedTuple):

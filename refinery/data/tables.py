@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 from refinery.data import Raw, limits
 from refinery.data.columns import is_header, names_label, tells
-from refinery.data.content import HEAD, Content
+from refinery.data.content import HEAD, Content, find_suffix
 from refinery.data.formats.number_formats import show_plain
 from refinery.errors import UserError, one_line
 
@@ -222,7 +222,7 @@ def _find_separator(text: str, path: Path) -> str:
         if len(widths) == 1 and widths != {1}:
             return other
     is_one_column = "," not in table.partition("\n")[0]
-    is_named_tsv = {".tsv", ".tab"} & {suffix.lower() for suffix in path.suffixes}
+    is_named_tsv = find_suffix(path) in (".tsv", ".tab")
     return "\t" if is_one_column and is_named_tsv else ","
 
 

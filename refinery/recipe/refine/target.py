@@ -3,7 +3,8 @@
 from pathlib import Path
 
 from refinery.data import files
-from refinery.data.formats.write_back import choose_suffix, place_files, without_packing
+from refinery.data.content import without_packing
+from refinery.data.formats.write_back import choose_suffix, place_files
 from refinery.errors import UserError
 from refinery.files.outputs import refuse_foreign, refuse_unwritable
 from refinery.recipe.columns.head import find_layout

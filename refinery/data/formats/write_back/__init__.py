@@ -37,7 +37,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Literal
 
 from refinery.data import Raw, files
-from refinery.data.content import Content, look, open_zstd, unchanged
+from refinery.data.content import Content, look, open_zstd, unchanged, without_packing
 from refinery.data.formats.write_back import delimited, json_files, texts, workbook
 from refinery.data.formats.write_back.editor import APART as APART
 from refinery.data.formats.write_back.editor import Editor, refuse_tokens
@@ -101,10 +101,6 @@ def choose_suffix(path: Path, *, whole: bool = False) -> str:
         if file.suffix.lower() in files.SHEETS and not workbook.can_write_whole(file):
             raise UserError(f"--whole: {file} cannot be written in its own format; save it as .xlsx, and refine that")
     return suffix + path.suffix * bool(_choose_packer(path)) if path.is_file() else ""
-
-
-def without_packing(path: Path) -> Path:
-    return path.with_suffix("") if path.suffix.lower() in files.PACKED else path
 
 
 def _choose_packer(path: Path) -> Callable[..., Any] | None:
