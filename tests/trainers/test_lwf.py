@@ -174,6 +174,17 @@ def test_two_losses_that_share_the_heads_gradient_get_autograds(softcap):
     torch.testing.assert_close(*(torch.autograd.grad(each / 7, leaves) for each in sums))
 
 
+def test_the_base_reads_an_anchor_once_however_short_it_is(job, monkeypatch):
+    keys = {"prompts": "general", "answers": "stored", "kl_rows": 1, "batch_size": 4, "max_steps": 6, "epochs": 6}
+    trainer, _ = build(job("lwf", **keys, _extra={"prompts": GENERAL}))
+    anchor_tokens = max(len(prompt) + len(answer) for prompt, answer in trainer.pairs)
+    monkeypatch.setattr(passes, "enough", lambda model: anchor_tokens + 1)
+    base_passes = []
+    trainer.before.frozen.get_input_embeddings().register_forward_hook(lambda *_: base_passes.append(1))
+    trainer.train()
+    assert len(base_passes) == 1
+
+
 @pytest.mark.parametrize("micro_batch_size", [4, 2])
 def test_the_recipes_one_pass_has_the_gradient_of_two_padded_ones(job, monkeypatch, micro_batch_size):
     stored = {"prompts": "general", "answers": "stored", "_extra": {"prompts": GENERAL}, "kl_rows": 2, "mu": 3}

@@ -90,7 +90,8 @@ class LwfTrainer(SupervisedTrainer):
         tokenizer: Any = self.processing_class
         pad = tokenizer.pad_token_id
         tokens = sum(len(prompt) + len(answer) for prompt, answer in pairs)
-        unpadded = self.accelerator.num_processes == 1 and passes.pays(model, tokens)
+        # however short the anchors of an unpadded step are, recalling their states costs less than a pass
+        unpadded = hidden is not None or (self.accelerator.num_processes == 1 and passes.pays(model, tokens))
         with self.accelerator.autocast():
             with torch.no_grad(), self.before.active(model) as original:
                 reference = self._recall_states(original, pairs) if unpadded else states(original, pairs, pad)[0]
