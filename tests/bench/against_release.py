@@ -33,7 +33,7 @@ def export_release(tree):
 
 
 def time_files(tree, folder, files):
-    """Return the seconds and the verdict of each file, by its name."""
+    """Return the seconds, the stages' times and the verdict of each file, by its name."""
     folder.mkdir()  # a run that resumes would be timed too short
     environment = os.environ | isolate_cache(folder / "cache") | {"PYTHONPATH": str(tree), "COLUMNS": "200"}
     subprocess.run([sys.executable, "-m", "compileall", "-q", *PACKAGES], cwd=tree, check=True)
@@ -43,8 +43,10 @@ def time_files(tree, folder, files):
         command, start = [sys.executable, "-m", "refinery", "run", f"{name}.jsonl", "--model", MODEL], time.monotonic()
         with (folder / f"{name}.log").open("w") as log:
             subprocess.run(command, cwd=folder, env=environment, stdout=log, stderr=log, check=True)
-        verdict = re.findall(r"(?m)^(?:the task|general skill) .*\w", Path(log.name).read_text("utf-8"))
-        figures[name] = {"seconds": round(time.monotonic() - start), "verdict": verdict}
+        seconds, output = round(time.monotonic() - start), Path(log.name).read_text("utf-8")
+        stages = dict(re.findall(r"(?m)^(\w+) done in (.*\w)", output))
+        verdict = re.findall(r"(?m)^(?:the task|general skill) .*\w", output)
+        figures[name] = {"seconds": seconds, "stages": stages, "verdict": verdict}
     return figures
 
 

@@ -2,7 +2,7 @@
 
     python -m tests.bench.forgetting --missing                 # the pieces still to run, as DOMAIN:ARM:SEED
     python -m tests.bench.forgetting 'bank:*' --minutes 60     # begins missing pieces that match, for an hour
-    python -m tests.bench.forgetting --tables                  # docs/results.md and README's chart
+    python -m tests.bench.forgetting --tables                  # the tables of docs/results.md, and the charts
 
 A piece resumes after any stop. Its per-item scores go into results/forgetting/. The pieces that are run from one folder
 share the store in its `runs`, and so the base's scores; for two at a time, use two folders and OMP_NUM_THREADS=1.
@@ -40,7 +40,7 @@ from reports.data import VALIDATION
 from reports.gather.rows import gather
 from reports.sections.gate import read_teacher_check
 from reports.sections.methods import time_arm
-from tests.bench.forgetting_chart import draw_chart
+from tests.bench.forgetting_chart import draw_charts
 from tests.bench.forgetting_pieces import (
     DEFAULT_ARMS,
     DOMAINS,
@@ -311,7 +311,7 @@ def main():
         print(piece)
     if options.tables:
         write_tables()
-        draw_chart()
+        draw_charts()
 
 
 if __name__ == "__main__":

@@ -10,6 +10,13 @@ WITHIN = 0.06
 """Validation scores that are this close count as equal: about one row in twenty."""
 
 
+TITLES = {
+    "rate_multiple": "{:g} × the rate",
+    "stop_after": "{:.1%} of the budget",
+    "coefficient": "{:.0%} of the update",
+}
+
+
 def name_points(method, **grid):
     """Return each setting of the grid by its name, such as sft_30_15 for 30% of the rate and 15% of the budget."""
     points = {}
@@ -26,11 +33,21 @@ POINTS = {
         **name_points("anchored", stop_after=[0.025, 0.05, 0.1]),
     },
     "music": {
-        **name_points("sft", rate_multiple=RATE_MULTIPLES, stop_after=[0.5, 1]),
+        **name_points("sft", rate_multiple=RATE_MULTIPLES[1:], stop_after=[0.5, 1]),
         **name_points("wise_ft", coefficient=[0.5, 0.75]),
         **name_points("anchored", rate_multiple=[0.3]),
     },
+    "new_facts": {
+        **name_points("sft", stop_after=[0.05, 0.1, 0.2, 1]),
+        **name_points("sdft", stop_after=[0.1, 0.25, 1]),
+    },
 }
+
+
+def describe_point(keys):
+    """Return its setting in words. A run that is not stopped has the default end."""
+    changed = [TITLES[key].format(value) for key, value in keys.items() if key in TITLES and value != 1]
+    return ", ".join(changed).replace(".0%", "%") or "default"
 
 
 def choose_point(domain):

@@ -11,6 +11,7 @@ from refinery.ops._rewrite_presets import SENTENCE
 from refinery.recipe.aims.comparing import RATE_MULTIPLES
 from refinery.recipe.outline import format_value
 from tests.bench.forgetting_curves import POINTS, WITHIN, choose_point
+from trainers.distill.params import LEAST_ROLLOUT
 
 SMALL, MIDDLE, LARGE = (f"HuggingFaceTB/SmolLM2-{size}-Instruct" for size in ("135M", "360M", "1.7B"))
 GRANITE, SMOLLM3 = "ibm-granite/granite-4.0-350m", "HuggingFaceTB/SmolLM3-3B"
@@ -88,12 +89,13 @@ LENGTHS_3B = ["evaluate.lengths.skills_thinking=1024", "evaluate.lengths.skills_
 a function."""
 SHORT_3B = [FEW, *LENGTHS_3B, UNMERGED, "train.defaults.epochs=2"]
 TOPICS_ARMS = dict.fromkeys([*FAMILY, "tuned", "wise_ft"], 3) | dict.fromkeys(POINTS["topics"], 1)
-MUSIC_ARMS = dict.fromkeys(POINTS["music"], 1) | {"anchored": 3, "tuned_variants": 3, "sft": 1}
+MUSIC_ARMS = dict.fromkeys(POINTS["music"], 1) | {"anchored": 3, "tuned_variants": 3}
 HELD_OUT = ["evaluate.own.reworded={step: reworded, check: key_facts}", "evaluate.other=[reworded]"]
 """A FAQ has no validation rows, so the paraphrases that the command writes and holds out take their place."""
 DOMAINS = {
     "topics": Domain("topics", SMALL, TOPICS_ARMS, [FEW], None),
     "music": Domain("music", SMALL, MUSIC_ARMS, [FEW, *HELD_OUT], None, aim="knowledge"),
+    "new_facts": Domain("new_facts", SMALL, dict.fromkeys(POINTS["new_facts"], 1), [FEW], None),
     "topics350": Domain("topics", GRANITE, dict.fromkeys(FAMILY, 1), [FEW], None),
     "topics1500": Domain("topics", OLMO, dict.fromkeys(DEFAULT_ARMS, 1), [FEW], None, is_compared=True),
     "faq350": Domain("faq", GRANITE, FAQ_ARMS, FAQ, None, aim="knowledge", writer=SMOLLM3, is_compared=True),
@@ -257,8 +259,11 @@ def tune_sft(spec, rows):
 
 
 def place_point(spec, rows, name):
-    """A point of a curve learns the same rows as anchored SFT: on a FAQ, the variants of its questions."""
-    return {"method": read_method(spec, "anchored") | POINTS[rows][name]}
+    """On a FAQ, every point learns the variants of the questions, as anchored SFT does."""
+    keys = {"data": "reworded" if rows == "music" else "source"}
+    if POINTS[rows][name]["method"] == "sdft":
+        keys["max_completion_length"] = LEAST_ROLLOUT["cpu"]  # as `--methods sdft` writes it
+    return {"method": POINTS[rows][name] | keys}
 
 
 FEWER_KINDS = ["own_answers", "own_openings", "own_solutions"]

@@ -45,9 +45,10 @@ NAMES = {
 
 
 def load_runs(domain, arms=NAMES):
-    """Return a result for each arm and seed, with `method` and `seed`."""
+    """Return a result for each arm and seed, with `domain`, `method` and `seed`."""
     return [
-        json.loads(path.read_text("utf-8")) | {"method": arm, "seed": int(path.stem.rpartition(".")[2])}
+        json.loads(path.read_text("utf-8"))
+        | {"domain": domain, "method": arm, "seed": int(path.stem.rpartition(".")[2])}
         for arm in arms
         for path in sorted(RESULTS.glob(f"{domain}.{arm}.*.json"))
     ]

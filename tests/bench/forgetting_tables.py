@@ -10,6 +10,7 @@ from evals.compare.items import BASE, Panels
 from evals.compare.verdict import judge_model
 from evals.skills import title_of
 from reports.numbers import points_interval, score_interval
+from tests.bench.forgetting_curves import POINTS, describe_point
 from tests.bench.forgetting_scores import (
     NAMES,
     estimate_change,
@@ -23,7 +24,7 @@ from tests.bench.table_lines import RESULTS
 
 PAGE = Path(__file__).parents[2] / "docs" / "results.md"
 PAGES = [PAGE, PAGE.parents[1] / "README.md"]
-PAGES += [RESULTS / name for name in ("by_skill.md", "fixed_rate.md", "trials.md")]
+PAGES += [RESULTS / name for name in ("by_skill.md", "curves.md", "fixed_rate.md", "trials.md")]
 COUNTERPARTS = {
     "public_mmlu": ("MMLU", "skills_knowledge"),
     "public_ifeval": ("IFEval", "skills_instructions"),
@@ -93,6 +94,21 @@ def format_means(runs, arms):
         for title, side in sides.items()
     ]
     return markdown(["", *map(NAMES.get, arms)], rows)
+
+
+def format_points(runs, methods):
+    """A row for each point of these methods' curves."""
+    points = POINTS[runs[0]["domain"]]
+    own = [run for run in load_runs(runs[0]["domain"], points) if points[run["method"]]["method"] in methods]
+    panels = to_panels([runs[0], *own])
+    sides = select_panels(panels, "domain"), select_panels(panels, "general")
+    rows = [[BASE, "", "", *(score_interval(estimate_score(side, BASE)) for side in sides)]]
+    for run in own:
+        keys = points[run["method"]]
+        scores = [score_interval(estimate_score(side, run["method"])) for side in sides]
+        rows.append([NAMES[keys["method"]], describe_point(keys), str(run["steps"]), *scores])
+    head = [f"task (n {count_items(sides[0])})", f"{len(sides[1])} skills (n {count_items(sides[1])})"]
+    return markdown(["", "setting", "steps", *head], rows)
 
 
 def format_rounds(runs, arms):
@@ -187,6 +203,7 @@ def format_rewrites(runs, arms):
 TABLES = {
     "arms": format_arms,
     "means": format_means,
+    "points": format_points,
     "rounds": format_rounds,
     "rivals": format_rivals,
     "skills": format_skills,

@@ -4,9 +4,9 @@ from copy import deepcopy
 
 import pytest
 
-from tests.bench import forgetting_curves
+from tests.bench import forgetting_curves, forgetting_tables
 from tests.bench.forgetting_scores import to_panels
-from tests.bench.forgetting_tables import format_arms, format_counterparts, format_rivals, format_rounds
+from tests.bench.forgetting_tables import format_arms, format_counterparts, format_points, format_rivals, format_rounds
 from tests.bench.hypotheses import points
 
 
@@ -101,8 +101,22 @@ def test_arms_that_were_asked_other_items_are_refused() -> None:
         to_panels([*RUNS, other])
 
 
+def test_a_curves_points_are_listed_with_their_settings(monkeypatch) -> None:
+    stored = [
+        run("sft_30_50", 0, domain=10, maths=60, code=12, gsm8k=0) | {"steps": 7},
+        run("sft_100_100", 0, domain=45, maths=20, code=4, gsm8k=0) | {"steps": 14},
+        run("wise_ft_50", 0, domain=5, maths=70, code=12, gsm8k=0) | {"steps": 14},
+    ]
+    monkeypatch.setattr(forgetting_tables, "load_runs", lambda domain, arms: stored)
+    table = format_points([RUNS[0] | {"domain": "music"}], ["sft"])
+    gentle = read_row(table, "plain SFT | 0.3 × the rate, 50% of the budget")
+    default = read_row(table, "plain SFT | default")
+    assert [list(map(read_value, row[1:])) for row in (gentle, default)] == [[7, 20, 60], [14, 90, 20]]
+    assert "WiSE-FT" not in table
+
+
 def test_tuned_sft_is_the_least_drifted_of_the_points_that_validate_best(monkeypatch) -> None:
-    points = {"sft_10_50": (80, 0.1), "sft_30_100": (96, 0.4), "sft_100_100": (100, 0.9), "wise_ft_75": (100, 0.2)}
+    points = {"sft_30_50": (80, 0.1), "sft_30_100": (96, 0.4), "sft_100_100": (100, 0.9), "wise_ft_75": (100, 0.2)}
 
     def load_runs(domain, arms):
         return [
