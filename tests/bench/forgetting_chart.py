@@ -17,12 +17,17 @@ SFT_STYLES = {0.1: ":", 0.3: "--", 1: "-"}
 WISE_COLOUR = "#cc79a7"
 
 
+def estimate_percent(panels, arm):
+    """Return the score and the ends of its interval."""
+    score = estimate_score(panels, arm)
+    return 100 * np.clip([score.value, score.low, score.high], 0, 1)
+
+
 def draw_domain(axes, domain):
     panels = select_panels(to_panels(load_runs(domain)), "domain", "general")
     arms = [arm for arm in COLOURS if arm in panels[0].values]
     for place, arm in zip(np.arange(len(arms)) - (len(arms) - 1) / 2, arms, strict=True):
-        scores = [estimate_score([panel], arm) for panel in panels]
-        value, low, high = 100 * np.clip([(score.value, score.low, score.high) for score in scores], 0, 1).T
+        value, low, high = np.transpose([estimate_percent([panel], arm) for panel in panels])
         style = {"color": COLOURS[arm], "label": NAMES[arm], "error_kw": {"linewidth": 0.5, "ecolor": "#444444"}}
         axes.bar(np.arange(len(panels)) + place * BAR, value, BAR, yerr=[value - low, high - value], **style)
     axes.set(ylim=(0, 100), xlim=(-0.5, len(panels) - 0.5), ylabel="% passed, 95% interval")
@@ -31,12 +36,6 @@ def draw_domain(axes, domain):
     axes.set_xticks(range(len(panels)), labels, fontsize=7.5)
     axes.axvline(0.5, color="#444444", linewidth=0.6, linestyle=":")
     axes.spines[["top", "right"]].set_visible(False)
-
-
-def estimate_point(panels, arm):
-    """Return the task's and the skills' value, low and high, in percent."""
-    scores = [estimate_score(select_panels(panels, kind), arm) for kind in ("domain", "general")]
-    return 100 * np.clip([(score.value, score.low, score.high) for score in scores], 0, 1)
 
 
 def list_curves(domain):
@@ -56,14 +55,17 @@ def list_curves(domain):
 def draw_curves(domain, tuned):
     """`tuned`: the arm of tuned SFT. It and anchored SFT have three seeds, and get intervals."""
     panels = to_panels(load_runs(domain, [BASE, *POINTS[domain], tuned, "anchored"]))
+    tasks, skills = select_panels(panels, "domain"), select_panels(panels, "general")
     figure = Figure(figsize=(7.5, 4.4), dpi=110, layout="constrained")
     axes = figure.subplots()
     for arms, style in list_curves(domain):
-        task, skill = np.transpose([estimate_point(panels, arm)[:, 0] for arm in arms])
+        task = [estimate_percent(tasks, arm)[0] for arm in arms]
+        skill = [estimate_percent(skills, arm)[0] for arm in arms]
         axes.plot(task, skill, marker="o", markersize=4, linewidth=1.2, **style)
     for arm, colour in ((BASE, COLOURS[BASE]), (tuned, COLOURS["sft"]), ("anchored", COLOURS["anchored"])):
-        (task, *task_ends), (skill, *skill_ends) = estimate_point(panels, arm)
-        errors = {"xerr": np.abs([task_ends] - task).T, "yerr": np.abs([skill_ends] - skill).T}
+        task, left, right = estimate_percent(tasks, arm)
+        skill, low, high = estimate_percent(skills, arm)
+        errors = {"xerr": [[task - left], [right - task]], "yerr": [[skill - low], [high - skill]]}
         label = NAMES[arm] if arm == BASE else f"{NAMES[arm]}, three seeds"
         axes.errorbar(task, skill, **errors, fmt="D", color=colour, mec="black", linewidth=0.8, zorder=3, label=label)
     axes.set(xlim=(-2, 100), ylim=(0, 75), xlabel="the task, % right", ylabel="general skill, % passed")
