@@ -39,7 +39,7 @@ POINTS = {
     },
     "new_facts": {
         **name_points("sft", stop_after=[0.05, 0.1, 0.2, 1]),
-        **name_points("sdft", stop_after=[0.1, 0.25, 1]),
+        **name_points("sdft", stop_after=[0.1, 0.25]),  # the domain "cities" has the whole budget
     },
 }
 
