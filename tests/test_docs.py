@@ -11,6 +11,7 @@ from refinery import cli
 from refinery.checks import agrees
 from refinery.spec import load_spec
 from tests.bench import (
+    against_release,
     aims,
     families,
     forgetting_tables,
@@ -99,6 +100,7 @@ def test_the_real_models_tables_and_answers_are_those_of_the_stored_scores() -> 
 def test_the_one_commands_times_are_those_that_were_stored() -> None:
     page = (ROOT / "docs" / "benchmarks.md").read_text("utf-8") + (MEASURED / "speed.md").read_text("utf-8")
     assert all(table in page for table in (*one_command.format_tables(), one_command.format_forecasts()))
+    assert against_release.format_table() in page
 
 
 @pytest.mark.parametrize(

@@ -180,6 +180,8 @@ class Progress:
         """`is_stored`: the store had all that is done, so it says nothing of the rate."""
         with self._lock:
             task = next((each for each in self.bars.tasks if each.description == name), None)
+            if task and not task.finished and name in self.budgeted:
+                task.total = total  # the same training, whose end is now known
             if task is None or done < task.completed or total != task.total:  # such as the next benchmark
                 task = self._begin_task(name, done, total, unit, task)
             elif is_stored and task.completed < done < total:

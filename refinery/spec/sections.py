@@ -77,8 +77,8 @@ class SelectSpec(Section):
     """With `weigh`: a lead of this many validation rows is treated as noise, and only the rest of a lead counts. Among
     six rows, one is otherwise worth 17 points. It does not apply to a loss."""
     max_drift: PositiveFloat | None = auto(None)
-    """With `weigh`: if one candidate's drift ended within this and every other's above it, and none of those has a
-    better validation score, it is chosen without the items of general skill. With `tune` and without `keep`: of the
+    """With `weigh`: if one candidate's drift ended within this and every other's above it, and none of those leads it
+    by more than `tie_rows`, it is chosen without the items of general skill. With `tune` and without `keep`: of the
     settings near the best validation score, as for `keep`, those that drifted more than this are passed over; if all
     did, the least drift wins. null goes by validation alone. auto is the `max_drift` of the first candidate, or 0.15
     for a grid."""

@@ -18,11 +18,13 @@ from contextlib import chdir
 from pathlib import Path
 
 from tests.bench.forgetting_rows import find_rows
-from tests.bench.one_command import MODEL, PACKAGES, ROOT, isolate_cache, name_cpu
+from tests.bench.forgetting_tables import markdown
+from tests.bench.one_command import MODEL, PACKAGES, ROOT, STAGES, isolate_cache, name_cpu
 
 RESULTS = Path(__file__).parent / "results" / "against_release.json"
 RELEASE = "0420141f"
 FILES = {"first": "bare_topics", "second": "topics"}
+VERSIONS = {"release": "0.4.0", "today": "this release"}
 
 
 def export_release(tree):
@@ -48,6 +50,18 @@ def time_files(tree, folder, files):
         verdict = re.findall(r"(?m)^(?:the task|general skill) .*\w", output)
         figures[name] = {"seconds": seconds, "stages": stages, "verdict": verdict}
     return figures
+
+
+def format_table():
+    results, rows = json.loads(RESULTS.read_text("utf-8")), []
+    for name in FILES:
+        for version, title in VERSIONS.items():
+            run = results[version][name]
+            ratio = f"{results['times_as_fast'][name]:.2f}" if version == "today" else ""
+            verdict = [" ".join(re.split(r"\s{2,}", line)[-2:]) for line in run["verdict"]]
+            stages = [run["stages"][stage] for stage in STAGES]
+            rows.append([f"{name} file, {title}", f"{run['seconds']:,} s", ratio, *stages, *verdict])
+    return markdown([results["cpu"], "in all", "times as fast", *STAGES, "the task", "general skill"], rows)
 
 
 def main():

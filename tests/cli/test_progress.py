@@ -58,6 +58,15 @@ def test_time_left_holds_steady_through_the_pauses_of_a_slow_training_run(clock:
             assert 60 * int(minutes) + int(rest) == pytest.approx(15 * (150 - step), rel=0.15)
 
 
+def test_training_that_ends_before_its_budget_reports_its_whole_time(clock: list[float]) -> None:
+    progress = Progress(lambda line: None)
+    progress.budgeted.add("train")
+    for step in range(55):
+        progress.update("train", step, 450 if step < 43 else 54)
+        clock[0] += 10
+    assert read_pace(progress) == "took 9 min 0 s"
+
+
 def test_the_wait_for_a_batch_counts_in_the_rate_of_its_rows(clock: list[float]) -> None:
     progress = Progress(lambda line: None)
     progress.requests("judging", 0, 60)

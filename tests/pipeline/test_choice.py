@@ -180,7 +180,10 @@ def test_the_verdict_says_if_no_candidate_beats_the_base(base, warns):
     [
         ((0.01, 0.5), (0.9, 0.9), False, False),
         ((0.01, 0.5), (0.9, 0.95), False, True),
+        ((0.01, 0.5), (89 / 99, 90 / 99), False, False),
+        ((0.01, 0.5), (89 / 99, 91 / 99), False, True),
         ((0.01, 0.5), (0.9, 0.95), True, False),
+        ((0.01, 0.5), (0.905, 0.9), True, True),
         ((0.01, 0.1), (0.9, 0.9), False, True),
         ((0.2, 0.5), (0.9, 0.9), False, True),
         ((0.01, None), (0.9, 0.9), False, True),

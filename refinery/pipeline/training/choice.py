@@ -99,10 +99,13 @@ def find_only_sound(drifts: Sequence[float | None], select: SelectSpec) -> int |
     return sound[0] if len(sound) == 1 else None
 
 
-def leads(candidate: Tried, tried: Sequence[Tried]) -> bool:
-    """Whether none has a better validation score."""
-    own = candidate.domain
-    return own is not None and all(_rising(each.domain).value <= _rising(own).value for each in tried if each.domain)
+def leads(candidate: Tried, tried: Sequence[Tried], tie_rows: int) -> bool:
+    """Whether none has a better validation score, beyond a lead that `weigh` takes for noise."""
+    if candidate.domain is None:
+        return False
+    scores = [each.domain for each in tried if each.domain]
+    best = max(_rate_task(score, scores, tie_rows) for score in scores)
+    return _rate_task(candidate.domain, scores, tie_rows) >= best - 1e-9
 
 
 def general_scores(scores: Sequence[Score]) -> dict[str, float]:

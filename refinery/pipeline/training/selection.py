@@ -169,9 +169,9 @@ class Selection:
         if (index := find_only_sound(drifts, self.select)) is None:
             return None
         tried = [self.score(each, general=False) for each in candidates]
-        if not leads(tried[index], tried):
+        if not leads(tried[index], tried, self.select.tie_rows):
             return None
-        reason = f"none validates better, and only its drift is within {self.select.max_drift:g}"
+        reason = f"none validates clearly better, and only its drift is within {self.select.max_drift:g}"
         self.run.progress.note(f"{candidates[index].label}: {reason}")
         return tried[index].point, tried
 
