@@ -19,7 +19,7 @@ from pathlib import Path
 
 from tests.bench.forgetting_rows import find_rows
 from tests.bench.forgetting_tables import markdown
-from tests.bench.one_command import MODEL, PACKAGES, ROOT, STAGES, isolate_cache, name_cpu
+from tests.bench.one_command import MODEL, PACKAGES, ROOT, STAGES, format_verdict, isolate_cache, name_cpu, read_verdict
 
 RESULTS = Path(__file__).parent / "results" / "against_release.json"
 RELEASE = "0420141f"
@@ -47,8 +47,7 @@ def time_files(tree, folder, files):
             subprocess.run(command, cwd=folder, env=environment, stdout=log, stderr=log, check=True)
         seconds, output = round(time.monotonic() - start), Path(log.name).read_text("utf-8")
         stages = dict(re.findall(r"(?m)^(\w+) done in (.*\w)", output))
-        verdict = re.findall(r"(?m)^(?:the task|general skill) .*\w", output)
-        figures[name] = {"seconds": seconds, "stages": stages, "verdict": verdict}
+        figures[name] = {"seconds": seconds, "stages": stages, "verdict": read_verdict(output)}
     return figures
 
 
@@ -58,7 +57,7 @@ def format_table():
         for version, title in VERSIONS.items():
             run = results[version][name]
             ratio = f"{results['times_as_fast'][name]:.2f}" if version == "today" else ""
-            verdict = [" ".join(re.split(r"\s{2,}", line)[-2:]) for line in run["verdict"]]
+            verdict = format_verdict(run["verdict"])
             stages = [run["stages"][stage] for stage in STAGES]
             rows.append([f"{name} file, {title}", f"{run['seconds']:,} s", ratio, *stages, *verdict])
     return markdown([results["cpu"], "in all", "times as fast", *STAGES, "the task", "general skill"], rows)

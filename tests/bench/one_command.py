@@ -51,6 +51,16 @@ def isolate_cache(cache):
     return {"XDG_CACHE_HOME": str(cache), "HF_HOME": hub}
 
 
+def read_verdict(output):
+    """Return the rows of the task and of general skill, from a run's closing table."""
+    return re.findall(r"(?m)^(?:the task|general skill) .*\w", output)
+
+
+def format_verdict(lines):
+    """Return each row's last two cells: the change and its outcome."""
+    return [" ".join(re.split(r"\s{2,}", line)[-2:]) for line in lines]
+
+
 def time_command(name, folder, rows):
     folder /= name  # runs that lie side by side share their answers
     folder.mkdir()  # and one that resumes would be timed too short
@@ -72,7 +82,7 @@ def time_command(name, folder, rows):
         "announced_gib": float(re.search(r"up to ([\d.]+) GiB", text)[1]),
         "stages": {stage: round(60 * int(minutes or 0) + float(rest or 0)) for stage, minutes, rest in stages},
         "steps": dict(re.findall(r"(?m)^(\w+) seed 0: .* after (\d+) of", text)),
-        "verdict": re.findall(r"(?m)^(?:the task|general skill) .*\w", text),
+        "verdict": read_verdict(text),
     }
     store = Store(next(folder.glob("runs/*/refinery.duckdb")))
     counted = json.loads(file.read_text("utf-8")) if (file := folder / "products.json").exists() else {}
@@ -158,10 +168,7 @@ def format_tables():
         run = results[name]
         stages = [f"{run['stages'][each]} s ({run['share_of_peak'][each]:.0%})" for each in STAGES]
         runs.append([title, f"{run['seconds']} s", *stages, " and ".join(run["steps"].values())])
-    verdicts = [
-        [title, *(" ".join(re.split(r"\s{2,}", line)[-2:]) for line in results[name]["verdict"])]
-        for name, title in TITLES.items()
-    ]
+    verdicts = [[title, *format_verdict(results[name]["verdict"])] for name, title in TITLES.items()]
     runs_head = [results["cpu"], "in all", *STAGES, "steps of plain and anchored SFT"]
     ways = [
         [way, f"{each['seconds']:.0f}", f"{each['tokens']:,}", str(each["same"])]
