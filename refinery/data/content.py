@@ -7,7 +7,7 @@ import json
 import lzma
 import re
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
@@ -20,7 +20,6 @@ HEAD = 1 << 20
 """Bytes read to detect a file's type."""
 READ_AHEAD = 1 << 18
 """Bytes that a decompressor may have taken from its file without having unpacked them."""
-PACKED_SUFFIXES = (".gz", ".zst", ".bz2", ".xz")
 MAX_STRAY = 1
 NOT_UTF8 = "not UTF-8; save the file again in that encoding (Excel calls it CSV UTF-8)"
 NO_DATA = {
@@ -31,15 +30,6 @@ NO_DATA = {
 }
 
 
-def without_packing(path: Path) -> Path:
-    return path.with_suffix("") if path.suffix.lower() in PACKED_SUFFIXES else path
-
-
-def find_suffix(path: Path) -> str:
-    """Return the file extension in lower case, ignoring a compression suffix."""
-    return without_packing(path).suffix.lower()
-
-
 def open_zstd(file: BinaryIO | Path, mode: str = "rb") -> Any:
     from compression import zstd  # a Python built without libzstd lacks it, and still reads all other files
 
@@ -47,6 +37,18 @@ def open_zstd(file: BinaryIO | Path, mode: str = "rb") -> Any:
 
 
 PACKED = {b"\x1f\x8b": gzip.open, b"\x28\xb5\x2f\xfd": open_zstd, b"BZh": bz2.open, b"\xfd7zXZ\0": lzma.open}
+"""For reading, by a file's first bytes."""
+PACKERS: dict[str, Callable[..., Any]] = {".gz": gzip.open, ".zst": open_zstd, ".bz2": bz2.open, ".xz": lzma.open}
+"""For writing, by a file's name."""
+
+
+def without_packing(path: Path) -> Path:
+    return path.with_suffix("") if path.suffix.lower() in PACKERS else path
+
+
+def find_suffix(path: Path) -> str:
+    """Return the file extension in lower case, ignoring a compression suffix."""
+    return without_packing(path).suffix.lower()
 
 
 class _Unpacking(io.RawIOBase):

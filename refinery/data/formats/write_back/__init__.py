@@ -18,13 +18,9 @@ each format has a function that puts them in their places, and returns notes on 
 A row that a person has dropped leaves the file; in a whole workbook its cells are emptied, so that formulas keep their
 references.
 
-A text keeps its encoding and byte order mark. Only if its code page lacks a letter of a new answer does a file other
-than JSON become UTF-8.
+A text keeps its encoding and byte order mark.
 """
 
-import bz2
-import gzip
-import lzma
 import os
 import shutil
 from collections.abc import Callable, Iterable, Iterator
@@ -37,7 +33,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Literal
 
 from refinery.data import Raw, files
-from refinery.data.content import Content, look, open_zstd, unchanged, without_packing
+from refinery.data.content import PACKERS, Content, look, unchanged, without_packing
 from refinery.data.formats.write_back import delimited, json_files, texts, workbook
 from refinery.data.formats.write_back.editor import APART as APART
 from refinery.data.formats.write_back.editor import Editor, refuse_tokens
@@ -66,7 +62,6 @@ _FORMATS: dict[files.Syntax, Format] = {
     "yaml": "yaml",
     "parquet": "parquet",
 }
-_PACKERS: dict[str, Callable[..., Any]] = {".gz": gzip.open, ".zst": open_zstd, ".bz2": bz2.open, ".xz": lzma.open}
 
 
 @dataclass(frozen=True)
@@ -105,7 +100,7 @@ def choose_suffix(path: Path, *, whole: bool = False) -> str:
 
 def _choose_packer(path: Path) -> Callable[..., Any] | None:
     """A file named rows.parquet.gz is compressed inside."""
-    return None if path.stem.lower().endswith(".parquet") else _PACKERS.get(path.suffix.lower())
+    return None if path.stem.lower().endswith(".parquet") else PACKERS.get(path.suffix.lower())
 
 
 def place_files(sources: list[Path], folder: Path) -> dict[Path, Path]:
