@@ -9,7 +9,6 @@ The files are 240 and 200 messages of Banking77, from the folder in REFINERY_DAT
 import argparse
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -19,12 +18,22 @@ from pathlib import Path
 
 from tests.bench.forgetting_rows import find_rows
 from tests.bench.forgetting_tables import markdown
-from tests.bench.one_command import MODEL, PACKAGES, ROOT, STAGES, format_verdict, isolate_cache, name_cpu, read_verdict
+from tests.bench.one_command import (
+    MODEL,
+    PACKAGES,
+    ROOT,
+    STAGES,
+    format_verdict,
+    isolate_cache,
+    name_cpu,
+    read_stage_seconds,
+    read_verdict,
+)
 
 RESULTS = Path(__file__).parent / "results" / "against_release.json"
 RELEASE = "0420141f"
 FILES = {"first": "bare_topics", "second": "topics"}
-VERSIONS = {"release": "0.4.0", "today": "this release"}
+VERSIONS = {"release": "0.4.0", "today": "0.5.0"}
 
 
 def export_release(tree):
@@ -46,8 +55,7 @@ def time_files(tree, folder, files):
         with (folder / f"{name}.log").open("w") as log:
             subprocess.run(command, cwd=folder, env=environment, stdout=log, stderr=log, check=True)
         seconds, output = round(time.monotonic() - start), Path(log.name).read_text("utf-8")
-        stages = dict(re.findall(r"(?m)^(\w+) done in (.*\w)", output))
-        figures[name] = {"seconds": seconds, "stages": stages, "verdict": read_verdict(output)}
+        figures[name] = {"seconds": seconds, "stages": read_stage_seconds(output), "verdict": read_verdict(output)}
     return figures
 
 
@@ -58,7 +66,7 @@ def format_table():
             run = results[version][name]
             ratio = f"{results['times_as_fast'][name]:.2f}" if version == "today" else ""
             verdict = format_verdict(run["verdict"])
-            stages = [run["stages"][stage] for stage in STAGES]
+            stages = [f"{run['stages'][stage]} s" for stage in STAGES]
             rows.append([f"{name} file, {title}", f"{run['seconds']:,} s", ratio, *stages, *verdict])
     return markdown([results["cpu"], "in all", "times as fast", *STAGES, "the task", "general skill"], rows)
 

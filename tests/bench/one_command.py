@@ -56,6 +56,11 @@ def read_verdict(output):
     return re.findall(r"(?m)^(?:the task|general skill) .*\w", output)
 
 
+def read_stage_seconds(output):
+    stages = re.findall(r"(?m)^(\w+) done in (?:(\d+) min)? ?(?:([\d.]+) s)?", output)
+    return {stage: round(60 * int(minutes or 0) + float(rest or 0)) for stage, minutes, rest in stages}
+
+
 def format_verdict(lines):
     """Return each row's last two cells: the change and its outcome."""
     return [" ".join(re.split(r"\s{2,}", line)[-2:]) for line in lines]
@@ -74,13 +79,12 @@ def time_command(name, folder, rows):
         _, status, usage = os.wait4(process.pid, 0)
     seconds, text = time.monotonic() - start, log.read_text("utf-8")
     assert status == 0, text[-2000:]
-    stages = re.findall(r"(?m)^(\w+) done in (?:(\d+) min)? ?(?:([\d.]+) s)?", text)
     figures = {
         "seconds": round(seconds),
         "cpu_seconds": round(usage.ru_utime + usage.ru_stime),
         "peak_gib": round(usage.ru_maxrss / 2**20, 1),
         "announced_gib": float(re.search(r"up to ([\d.]+) GiB", text)[1]),
-        "stages": {stage: round(60 * int(minutes or 0) + float(rest or 0)) for stage, minutes, rest in stages},
+        "stages": read_stage_seconds(text),
         "steps": dict(re.findall(r"(?m)^(\w+) seed 0: .* after (\d+) of", text)),
         "verdict": read_verdict(text),
     }
