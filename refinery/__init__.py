@@ -39,7 +39,7 @@ if TYPE_CHECKING:
         """Return what a run would do with each source and step, and why. Calls no model and creates no store."""
 
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 __all__ = [
     "AnchorCallback",
     "Example",

@@ -33,7 +33,9 @@ STEPS = """SELECT name, step, count(*) FROM names JOIN outcomes USING (step) GRO
 RESPONSES = """SELECT response FROM outcomes JOIN names USING (step) JOIN examples USING (body)
                WHERE name = ? AND outcomes.split = 'train'
                  AND (meta ->> 'unfinished') IS DISTINCT FROM 'true' ORDER BY position"""
-LAST_STEPS = {"07": "once", "09": "once", "11": "own_answers", "12": "own_answers"}
+LAST_STEPS = {"07": "once", "09": "once", "11": "own_answers", "12": "own_answers", "15": "own_answers"}
+OLD_FINGERPRINTS = ("07", "09", "11", "12")
+"""Layouts up to release 0.4.0, whose fingerprints followed another rule: their checkpoints are trained again."""
 
 
 @dataclass
@@ -162,7 +164,8 @@ def test_paid_replies_are_reused_and_the_plan_says_why_a_step_runs(
     monkeypatch.chdir(tmp_path)
     planned, diff = call("plan", "small.yaml", "--json").json, call("diff", "small.yaml", "--json").json
     assert planned["total"]["requests"] == 0
-    assert {method["what"] for method in diff["methods"]} == {"runs"}
+    expected = "runs" if layout in OLD_FINGERPRINTS else "stands"
+    assert {method["what"] for method in diff["methods"]} == {expected}
     for step in (*planned["steps"], *diff["steps"], *diff["methods"]):
         assert not {"seed changed", " changed", "its rows changed"} & set(step["why"])
     done = call("run", "small.yaml", "--stage", "refine")
