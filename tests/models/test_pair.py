@@ -13,8 +13,10 @@ from safetensors.torch import load_file, save_file
 from transformers import AutoModelForCausalLM, AutoTokenizer
 
 from refinery.errors import UserError
+from refinery.models import identity
 from refinery.models.files.pair import EFFECTS, check_pair, find_mismatches
 from refinery.models.files.reference import ModelRef
+from refinery.models.settings import ModelSpec
 from refinery.store.store import Store
 from tests.adapters import LORAS, make_adapter, make_base
 from tests.cli_tools import call
@@ -76,6 +78,17 @@ def move(share: float) -> Change:
     return change
 
 
+def move_and_record(recorded: Callable[[Path], Path]) -> Change:
+    """`recorded`: from the base's folder to the model that the manifest names."""
+
+    def change(tuned: Path, base: Path) -> None:
+        move(0.1)(tuned, base)
+        manifest = {"base": identity(ModelSpec(model=str(recorded(base))))}
+        (tuned / "manifest.json").write_text(json.dumps(manifest))
+
+    return change
+
+
 QUANTISED = {"quantization_config": {"quant_method": "bitsandbytes"}}
 CASES: dict[str, tuple[Change, list[str], str]] = {
     "tuned": (spoil(3.0), [], ""),
@@ -99,6 +112,12 @@ CASES: dict[str, tuple[Change, list[str], str]] = {
     "unrelated": (lambda tuned, _: make_base(tuned, seed=5), ["other_weights"], "its own base"),
     "moved by a fiftieth": (move(0.02), [], ""),
     "of a sibling": (move(0.1), ["distant_weights"], "cosine 0.99"),
+    "far from the recorded base": (move_and_record(lambda base: base), [], ""),
+    "of a recorded sibling": (
+        move_and_record(lambda base: make_base(base.parent / "sibling", seed=5)),
+        ["distant_weights"],
+        "cosine 0.99",
+    ),
     "another name": (adapt(base_model_name_or_path="org/other-4bit"), ["other_name"], "org/other"),
     "added token": (grow, ["other_vocabulary"], "resize_token_embeddings("),
     "pretrained": (lambda _, base: (base / "chat_template.jinja").unlink(), ["pretrained_base"], "wise_ft"),

@@ -11,6 +11,7 @@ from refinery.errors import UserError, one_line
 from refinery.models import weights
 from refinery.models.files.chat_template import DIALOGUES, QUESTION, renders_alike
 from refinery.models.files.reference import ModelRef
+from refinery.models.interface import BY_WEIGHTS
 from refinery.models.loading import tokenizer_of
 from refinery.models.quiet import quiet
 from refinery.models.weights import settings_in
@@ -126,9 +127,15 @@ def _compare_weights(place: Path, below: Path, base: str) -> Iterator[Mismatch]:
     elif (cosine := _measure_kinship(place, below)) is not None and cosine < RELATED:
         unrelated = f"their weights are unrelated (cosine {cosine:.2f})"
         yield Mismatch("other_weights", f"it was not trained from --base {base}: {unrelated}; name its own base")
-    elif cosine is not None and cosine < NEAR:
+    elif cosine is not None and cosine < NEAR and not _was_trained_from(place, below):
         far = f"its weights are further from those of {base} than a short fine-tuning moves them (cosine {cosine:.4f})"
         yield Mismatch("distant_weights", f"{far}; if it was trained from another release of that model, name that one")
+
+
+def _was_trained_from(place: Path, below: Path) -> bool:
+    """Refinery's own checkpoints record their base, so their distance from it raises no doubt."""
+    recorded = settings_in(place / "manifest.json").get("base")
+    return isinstance(recorded, str) and recorded.startswith(BY_WEIGHTS + weights.weights_digest(below))
 
 
 def _find_other_size(ours: dict[str, Any], theirs: dict[str, Any]) -> str:
