@@ -222,8 +222,9 @@ def _show_comparison(out: Console, data: ReportData, *, briefly: bool) -> None:
     notes = list_notes(data)
     if data.comparison is not None:
         if not briefly or data.spec.checkpoints:
-            means = tabulate_means(data.comparison)
-            terminal.draw(out, [means, Paragraph(means.note, "note")])
+            means = tabulate_means(data.comparison, narrow=True)
+            terminal.draw_boxed(out, means)
+            terminal.draw(out, [Paragraph(means.note, "note")])
         if not briefly:
             for said in describe_models(data.comparison.verdicts.values()):
                 _print_prose(out, said, "bold")

@@ -23,7 +23,8 @@ def draw(out: Console, blocks: Sequence[Block]) -> None:
             out.print()
         match one:
             case Table():
-                out.print(_drawn(one))
+                borderless = RichTable(header_style="bold", box=None, pad_edge=False, padding=(0, 2, 0, 0))
+                out.print(_fill(borderless, one))
             case Heading():
                 out.print(RichText(one.text, style="bold"), soft_wrap=True)
             case Paragraph():
@@ -38,6 +39,11 @@ def draw(out: Console, blocks: Sequence[Block]) -> None:
                 out.print(RichText(markdown.block(one)))
 
 
+def draw_boxed(out: Console, table: Table) -> None:
+    """Print a table with borders, at which a script can split its cells."""
+    out.print(_fill(RichTable(header_style="bold"), table))
+
+
 def text(blocks: Sequence[Block]) -> str:
     """Render the blocks as plain text, 80 columns wide."""
     out = Console(file=StringIO(), width=WIDE)
@@ -45,9 +51,8 @@ def text(blocks: Sequence[Block]) -> str:
     return out.file.getvalue().rstrip("\n")  # type: ignore[attr-defined]
 
 
-def _drawn(one: Table) -> RichTable:
+def _fill(drawn: RichTable, one: Table) -> RichTable:
     """Numbers never wrap: a figure stays on one line with its interval."""
-    drawn = RichTable(header_style="bold", box=None, pad_edge=False, padding=(0, 2, 0, 0))
     for column in one.columns:
         drawn.add_column(column.title, justify=column.align, no_wrap=column.align == "right", overflow="fold")
     for row in one.rows:

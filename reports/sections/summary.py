@@ -1,11 +1,12 @@
 """Each method's two means with the share of the damage that it avoided, all notes, and each verdict in full."""
 
 from collections.abc import Sequence
+from itertools import groupby
 
 from evals.compare.items import BASE
 from evals.compare.results import Compared, Comparison, Estimate
 from reports import numbers
-from reports.blocks import Block, Bullets, Cells, Heading, Mono, Paragraph, Table, Text
+from reports.blocks import Block, Bullets, Cells, Heading, Mono, Paragraph, Table, Text, plain
 from reports.data import ReportData
 from reports.sections.funnel import outcome
 from reports.sentences import describe_models
@@ -65,8 +66,10 @@ def _warn_of_few_seeds(comparison: Comparison) -> list[str]:
     return found
 
 
-def tabulate_means(comparison: Comparison) -> Table:
-    """The base, the baseline, then the others. The base comes again where a method was asked other items."""
+def tabulate_means(comparison: Comparison, *, narrow: bool = False) -> Table:
+    """The base, the baseline, then the others. The base comes again where a method was asked other items.
+
+    `narrow` moves the counts of items to the note, so that a terminal has room for the models' names."""
     methods = comparison.ordered
     titles = [_title_mean(methods, kind) for kind in ("domain", "general")]
     has_damage = any(each.general_mean and each.general_mean.damage_recovered.estimable for each in methods)
@@ -89,7 +92,12 @@ def tabulate_means(comparison: Comparison) -> Table:
         recovered = numbers.ratio_interval(general.damage_recovered if general else None)
         scores = [effect.score if effect else None for effect in (method.domain_mean, general)]
         add_row(Mono(method.name), scores, "the baseline" if method.name == comparison.baseline else recovered)
-    note = "Brackets hold 95% intervals, over seeds and items together. Items: domain / general."
+    note = "Brackets hold 95% intervals, over seeds and items together."
+    if narrow:
+        counts = [plain(row.pop("Items")) for row in rows]
+        note += f" Items (domain / general): {', then '.join(count for count, _ in groupby(counts))}."
+    else:
+        note += " Items: domain / general."
     note += f" Seeds per method: {numbers.numbers(sorted({method.n_seeds for method in methods}))}."
     if has_damage:
         note += f" {RECOVERED}: the share of the baseline’s loss of general skill that a method avoids."

@@ -15,6 +15,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+from rich.console import Console
 
 from refinery.errors import UserError
 from refinery.records import Outcome, digest
@@ -373,10 +374,17 @@ def test_sections_are_files_in_the_order_of_the_spec(toy: SimpleNamespace, data:
 def test_the_means_fit_80_columns_without_breaking_an_interval(data: Any, name: str) -> None:
     methods = {key: method for key, method in data.comparison.methods.items() if key != "raft"}
     methods[name] = replace(data.comparison.methods["raft"], second=name)
-    lines = terminal.text([summary.tabulate_means(replace(data.comparison, methods=methods))]).splitlines()
+    means = summary.tabulate_means(replace(data.comparison, methods=methods), narrow=True)
+    out = Console(width=80, record=True)
+    terminal.draw_boxed(out, means)
+    lines = out.export_text().splitlines()
     rows = [line for line in lines if "%" in line]
     assert len(rows) == 4 and max(map(len, lines)) <= 80 and "85.8% [77." in rows[1]
     assert len(re.findall(r"% \[[\d.]+, [\d.]+\]", rows[-1])) == 3
+    names = [line.split("│")[1].strip() for line in lines if line.startswith("│")]
+    assert names[:3] == ["base", "sft_raw", "sft_close"]
+    assert "".join(names[3:]) == name  # a long one is folded
+    assert "Items (domain / general): 80 / 240. Seeds per method: 3." in means.note
 
 
 def test_every_table_row_has_a_cell_for_each_column(data: Any) -> None:

@@ -179,6 +179,7 @@ def test_models_that_stopped_at_different_stages_are_compared_on_the_same_items(
     assert on_base == f"{base.mean():.0%}" and on_sft.startswith(control)
     summary = [(plain(row[0]), row[-1]) for row in tabulate_means(comparison).rows]
     assert summary == [("base", "– / 216"), ("sft", "– / 216"), ("base", "– / 576"), ("model", "– / 576")]
+    assert "– / 216, then – / 576." in tabulate_means(comparison, narrow=True).note
 
 
 if __name__ == "__main__":
