@@ -68,6 +68,7 @@ def followed(tmp_path_factory):
 
 def shape(text):
     """The text without its numbers and spacing."""
+    text = re.sub(r"[━─]+", "─", text)  # a border is as long as its column's widest number
     return " ".join(re.sub(r"[−+]?\d[\d.]*", "0", text).split())
 
 
