@@ -260,6 +260,21 @@ def test_separators_in_a_column_name_and_in_code_are_text(tmp_path: Path, separa
     assert [raw.values for raw in read_path(tmp_path / "rows.csv")] == rows
 
 
+@pytest.mark.parametrize("separator", ",;\t|")
+def test_too_many_columns_are_refused_before_they_are_sniffed(tmp_path, monkeypatch, separator):
+    monkeypatch.delattr(tables, "_sniff_separator")
+    names = ["question", "answer", *(f"day{number}" for number in range(20_000))]
+    (path := tmp_path / "a.csv").write_text(f"{separator.join(names)}\n{separator.join('1' * len(names))}\n")
+    with pytest.raises(UserError, match="20,002 columns"):
+        read(path)
+
+
+def test_many_commas_in_the_first_cell_are_not_columns(tmp_path):
+    numbers = ",".join("1" * 20_000)
+    (path := tmp_path / "a.csv").write_text(f"{numbers}\tmany\nWhat is one?\ta number\nWhat is a cat?\tan animal\n")
+    assert tables._find_separator(path.read_text(), path) == "\t"
+
+
 def test_an_unclear_separator_can_be_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*_):
         raise duckdb.InvalidInputException

@@ -214,6 +214,10 @@ def _layout(content: Content) -> tuple[str, int, list[str]]:
 
 def _find_separator(text: str, path: Path) -> str:
     table = "\n".join(_drop_title(text.splitlines())) + "\n"
+    first_line = table.partition("\n")[0]
+    marks = ANY_SEPARATOR.findall(first_line)
+    if len(marks) > limits.COLUMNS and len(set(marks)) == 1:  # sniffing a table this wide takes seconds and a gigabyte
+        return str(marks[0])
     sniffed = _sniff_separator(table, path)
     if sniffed != ",":
         return sniffed
@@ -221,7 +225,7 @@ def _find_separator(text: str, path: Path) -> str:
         widths = {len(row) for row in _sample(table, other) if row}
         if len(widths) == 1 and widths != {1}:
             return other
-    is_one_column = "," not in table.partition("\n")[0]
+    is_one_column = "," not in first_line
     is_named_tsv = find_suffix(path) in (".tsv", ".tab")
     return "\t" if is_one_column and is_named_tsv else ","
 
