@@ -44,7 +44,8 @@ def evaluated(made) -> Path:
     warned = "lora is an adapter that was trained on org/other-base"
     assert f"warning: {warned}" in before and f"note: {warned}" in done.out
     assert "Damage" not in done.out and "from 100% to 100% on lab_facts" in done.out, "equal weights changed nothing"
-    assert max(map(len, [line for line in done.out.splitlines() if line.startswith(("Model", "same "))][:2])) <= 80
+    header, row = (line for line in done.out.splitlines() if line.startswith(("┃ Model", "│ same ")))
+    assert len(header) == len(row) <= 80
     return made / "out"
 
 
